@@ -62,7 +62,8 @@ impl RangeExport {
             !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
         };
         let page = store.export(self.range.0, self.range.1, self.bytes_max, &keep);
-        let page = page.inspect_err(|error| tracing::warn!(%error, "records for another replica could not be read"));
+        let page =
+            page.inspect_err(|error| tracing::warn!(%error, "cannot read the records to be sent to another replica"));
         let (records, next) = page.unwrap_or_default();
         ExportedPage { tag: self.tag, records, next }
     }

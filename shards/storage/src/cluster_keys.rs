@@ -146,10 +146,10 @@ fn parse_key(digits: &[u8]) -> Result<ClusterKey, String> {
     let mut key = [0; KEY_BYTES];
     let values = digits.iter().map(|&digit| char::from(digit).to_digit(16));
     let Some(values) = values.collect::<Option<Vec<u32>>>() else {
-        return Err("it contains non-hexadecimal characters".to_owned());
+        return Err("the line contains non-hexadecimal characters".to_owned());
     };
     if values.len() != 2 * KEY_BYTES {
-        return Err(format!("it has {} digits", values.len()));
+        return Err(format!("the line has {} digits", values.len()));
     }
     key.iter_mut().zip(values.chunks_exact(2)).for_each(|(byte, pair)| *byte = (pair[0] << 4 | pair[1]) as u8);
     Ok(ClusterKey(key))
@@ -238,8 +238,8 @@ mod tests {
         for (text, said) in [
             ("", "openssl rand -hex 32"),
             ("\r\n\n", "no cluster key"),
-            (&ONE[2..], "it has 62 digits"),
-            (&format!("{ONE}\n{ONE}00"), "line 2 of cluster.key is not a valid cluster key: it has 66 digits"),
+            (&ONE[2..], "the line has 62 digits"),
+            (&format!("{ONE}\n{ONE}00"), "line 2 of cluster.key is not a valid cluster key: the line has 66 digits"),
             ("correct horse battery staple", "non-hexadecimal characters"),
             (&many, "more than"),
         ] {

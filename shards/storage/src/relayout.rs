@@ -63,7 +63,7 @@ pub struct RelayoutReport {
 #[derive(Debug, thiserror::Error)]
 pub enum RelayoutError {
     /// An old shard could not be read, or a new shard could not be written.
-    #[error("shard {shard} of the {layout} layout: {error}; the old layout stays in use")]
+    #[error("shard {shard} of the {layout} layout: {error}; the node keeps its previous number of shards")]
     Shard {
         shard: u16,
         /// The layout that the shard belongs to: `old` or `new`.
@@ -71,7 +71,9 @@ pub enum RelayoutError {
         error: StorageError,
     },
     /// The caller has cancelled the relayout.
-    #[error("interrupted; the old layout stays in use, and the next attempt starts over")]
+    #[error(
+        "resharding was interrupted; the node keeps its previous number of shards, and the next attempt starts over"
+    )]
     Interrupted,
     /// An error of the data directory as a whole.
     #[error(transparent)]

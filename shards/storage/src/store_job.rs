@@ -26,7 +26,10 @@ impl StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));
             if are_noted && let Err(error) = store.forget_losses() {
-                tracing::warn!(%error, "a store keeps reporting a data loss that is already recorded");
+                tracing::warn!(
+                    %error,
+                    "cannot clear a data loss report that is already handled; the storage engine will report it again"
+                );
             }
         })
     }

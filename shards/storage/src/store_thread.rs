@@ -38,7 +38,7 @@ impl StoreThread {
             if let Some(core) = core
                 && !core_affinity::set_for_current(CoreId { id: core })
             {
-                tracing::warn!(core, "the store thread could not be pinned; it runs unpinned");
+                tracing::warn!(core, "the storage thread could not be pinned to a CPU core; it runs unpinned");
             }
             turns.run_guarded(StoreWorker::new(store));
         };
@@ -107,7 +107,7 @@ impl Turns {
         let failure = match catch_unwind(AssertUnwindSafe(|| self.run(&mut worker))) {
             Ok(Ok(())) => return,
             Ok(Err(what)) => what.to_owned(),
-            Err(panic) => format!("the store thread panicked: {}", panic_text(&*panic)),
+            Err(panic) => format!("the storage thread panicked: {}", panic_text(&*panic)),
         };
         // If the receiver was dropped, the answer is not needed.
         let _ = self.answers.send(StoreAnswer::Failed(failure));
@@ -125,11 +125,11 @@ impl Turns {
                     self.is_alone = true;
                     worker.ask(StoreRequest::Stop);
                 }
-                Moment::Lost => return Err("the store's auxiliary thread has exited"),
+                Moment::Lost => return Err("a background thread of the storage engine has exited"),
             }
             worker.step(start.elapsed());
             if let Some(task) = worker.take_task() {
-                self.tasks.send(task).map_err(|_| "the store's auxiliary thread has exited")?;
+                self.tasks.send(task).map_err(|_| "a background thread of the storage engine has exited")?;
             }
             while let Some(answer) = worker.take_answer() {
                 let is_last = matches!(answer, StoreAnswer::Stopped);

@@ -294,7 +294,7 @@ impl StoreWorker {
         } else if let Some(job) = self.jobs.pop_front() {
             // Catch a panic in the job. The job's owner learns of the failure because its reply channel closes.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
-                tracing::error!(panic = panic_text(&*panic), "a job on the sorted store panicked");
+                tracing::error!(panic = panic_text(&*panic), "a task of the storage engine panicked");
             }
             // Report the store's data losses after each job. The shard sends a job every few seconds, so losses are
             // reported regularly.
@@ -322,7 +322,7 @@ impl StoreWorker {
         self.send_filter();
         if core::mem::take(&mut self.is_ingesting) {
             if let Err(error) = &outcome {
-                tracing::warn!(%error, "a bulk change of the sorted store failed; repair will restore the data");
+                tracing::warn!(%error, "cannot import or delete a range of keys on disk; repair will restore the data");
             }
             return self.answers.push_back(StoreAnswer::Ingested { is_whole: outcome.is_ok() });
         }

@@ -323,10 +323,11 @@ fn a_listing_names_missing_parents_and_files_and_needs_no_mark() {
     let repository = Repository::open(node.repository.medium().clone(), &keyring()).expect("it has backups");
     assert_eq!(problems(&repository), [None, None]);
     fs::remove_file(&node.files(&full)[0]).expect("it is there");
-    let expected = ["its file shard-000-0000.run is missing", &format!("its parent {} cannot be restored", full.id)];
+    let expected =
+        ["its file shard-000-0000.run is missing", &format!("its parent backup {} cannot be restored", full.id)];
     assert_eq!(problems(&repository), expected.map(|problem| Some(problem.to_owned())));
     repository.remove(&full.id).expect("writable");
-    assert_eq!(problems(&repository), [Some(format!("its parent {} is missing", full.id))]);
+    assert_eq!(problems(&repository), [Some(format!("its parent backup {} is missing", full.id))]);
     let repository = Repository::create(repository.medium().clone(), &keyring(), CLUSTER).expect("it is marked again");
     assert_eq!(repository.newest("n1", None).expect("readable").map(|listed| listed.id), Some(increment.id));
 }

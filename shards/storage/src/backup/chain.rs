@@ -27,11 +27,14 @@ impl Chain {
         let mut next = Some(id.to_owned());
         while let Some(id) = next {
             if links.len() >= BACKUP_CHAIN_MAX {
-                return Err(unusable(&id, &format!("its chain has more than {BACKUP_CHAIN_MAX} backups")));
+                return Err(unusable(
+                    &id,
+                    &format!("its chain of incremental backups is longer than {BACKUP_CHAIN_MAX}"),
+                ));
             }
             let (manifest, key) = match (repository.manifest_and_key(&id), links.front()) {
                 (Err(_), Some(child)) if !repository.has(&id)? => {
-                    let what = format!("its parent {id} is missing; put it back, or restore another backup");
+                    let what = format!("its parent backup {id} is missing; put it back, or restore another backup");
                     return Err(unusable(&child.id, &what));
                 }
                 (read, _) => read?,
@@ -43,7 +46,7 @@ impl Chain {
         }
         let first = links.front().expect("the loop ran at least once");
         if first.shards.iter().any(|part| part.after > 0) {
-            return Err(unusable(&first.id, "it is an incremental backup, but has no parent"));
+            return Err(unusable(&first.id, "the backup is incremental, but names no parent backup"));
         }
         Ok(Chain { repository: repository.clone(), links: links.into(), keys })
     }
@@ -133,14 +136,20 @@ pub(super) fn check_link(parent: &BackupManifest, child: &BackupManifest) -> Res
     let refuse = |what: String| Err(unusable(&child.id, &what));
     let face = |of: &BackupManifest| (of.cluster.clone(), of.node.clone(), of.vnode_bits, of.shards.len());
     if face(parent) != face(child) {
-        return refuse(format!("its parent {} belongs to another node or has a different number of shards", parent.id));
+        return refuse(format!(
+            "its parent backup {} belongs to another node or has a different number of shards",
+            parent.id
+        ));
     }
     if parent.keyspace != child.keyspace {
-        return refuse(format!("its parent {} covers different keyspaces", parent.id));
+        return refuse(format!("its parent backup {} covers different keyspaces", parent.id));
     }
     for (before, after) in parent.shards.iter().zip(&child.shards) {
         if before.lineage != after.lineage || before.upto != after.after {
-            return refuse(format!("shard {} does not continue where its parent {} ends", after.shard, parent.id));
+            return refuse(format!(
+                "shard {} does not continue where the parent backup {} ends",
+                after.shard, parent.id
+            ));
         }
     }
     Ok(())

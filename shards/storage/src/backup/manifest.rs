@@ -216,14 +216,14 @@ impl BackupManifest {
     /// be in range.
     fn check(&self) -> Result<(), String> {
         if self.cluster_id().is_none() || !(1..=16).contains(&self.vnode_bits) {
-            return Err("its cluster ID or vnode-bits value is invalid".to_owned());
+            return Err("the backup manifest's cluster ID or `vnode-bits` value is invalid".to_owned());
         }
         if !self.shards.iter().map(|part| part.shard).eq(0..self.shards.len() as u16) || self.shards.is_empty() {
-            return Err("its shards are not numbered consecutively".to_owned());
+            return Err("the shards in the backup manifest are not numbered consecutively".to_owned());
         }
         let sum = |of: fn(&RunFile) -> u64| self.runs().try_fold(0_u64, |sum, file| sum.checked_add(of(file)));
         if sum(|file| file.records).is_none() || sum(|file| file.bytes).is_none() {
-            return Err("its record or byte count is out of range".to_owned());
+            return Err("a record or byte count in the backup manifest is out of range".to_owned());
         }
         for part in &self.shards {
             let mut names = part.runs.iter().enumerate();
@@ -231,7 +231,7 @@ impl BackupManifest {
                 return Err(format!("shard {} has an unexpected file name {:?}", part.shard, file.name));
             }
             if !part.runs.is_sorted_by(|file, next| file.from < next.from) {
-                return Err(format!("the files of shard {} are not in ring order", part.shard));
+                return Err(format!("the files of shard {} are not listed in token order", part.shard));
             }
         }
         Ok(())

@@ -208,7 +208,10 @@ impl Repository {
             Fault::Version { .. } => BackupError::unfit(format!("{}: {fault}", path.display())),
         })?;
         if manifest.id != id {
-            return Err(BackupError::damaged(&path, format!("it belongs to a different backup, {}", manifest.id)));
+            return Err(BackupError::damaged(
+                &path,
+                format!("the manifest belongs to a different backup, {}", manifest.id),
+            ));
         }
         Ok((manifest, wrapped))
     }
@@ -279,11 +282,11 @@ fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
         let child = listed.manifest.as_ref().ok().filter(|_| listed.problem.is_none())?;
         let name = child.parent.as_ref()?;
         let Ok(parent) = backups.binary_search_by(|known| known.id.cmp(name)).map(|index| &backups[index]) else {
-            return Some((index, format!("its parent {name} is missing")));
+            return Some((index, format!("its parent backup {name} is missing")));
         };
         match &parent.manifest {
             Ok(manifest) if parent.problem.is_none() => Some((index, check_link(manifest, child).err()?.to_string())),
-            Ok(_) | Err(_) => Some((index, format!("its parent {name} cannot be restored"))),
+            Ok(_) | Err(_) => Some((index, format!("its parent backup {name} cannot be restored"))),
         }
     })
 }

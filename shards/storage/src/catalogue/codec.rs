@@ -50,6 +50,8 @@ impl Codec {
                 .filter(|(plain, crc)| crc32c(plain).to_le_bytes() == **crc)
                 .map(|(plain, _)| plain.to_vec()),
         };
-        plain.ok_or_else(|| damaged("an entry is damaged, or was written under another cluster key"))
+        plain.ok_or_else(|| {
+            damaged("an entry of the key catalogue is damaged, or was written under another cluster key")
+        })
     }
 }

@@ -155,7 +155,7 @@ impl CataloguedStore {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
         if !is_known && let Err(error) = self.before_change(ranges) {
-            tracing::warn!(%error, "the catalogue cannot record that the sorted store is damaged");
+            tracing::warn!(%error, "cannot record in the key catalogue that the data files are damaged");
         }
     }
 
@@ -166,7 +166,8 @@ impl CataloguedStore {
     /// The seal cannot be removed. The caller must then not make the change.
     fn before_change(&self, ranges: &[(u128, u128)]) -> Result<(), SortedStoreError> {
         let unsealed = self.catalogue.write(|writer| writer.make_stale(ranges));
-        unsealed.map_err(|error| SortedStoreError::Failed(format!("cannot mark the catalogue as out of date: {error}")))
+        unsealed
+            .map_err(|error| SortedStoreError::Failed(format!("cannot mark the key catalogue as out of date: {error}")))
     }
 }
 

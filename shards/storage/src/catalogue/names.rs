@@ -121,7 +121,11 @@ impl NameTable {
             let (key, stored) = pair?;
             let name = self.decode(&stored)?;
             let is_in_place = key == self.key(name.token, &name.routed);
-            if is_in_place { Ok(name) } else { Err(damaged("a key name is stored under the wrong index key")) }
+            if is_in_place {
+                Ok(name)
+            } else {
+                Err(damaged("the key catalogue is corrupt: a key name is stored under the wrong index entry"))
+            }
         })
     }
 
@@ -161,7 +165,8 @@ impl NameTable {
     }
 
     fn decode(&self, stored: &[u8]) -> io::Result<KeyName> {
-        KeyName::decode(&self.codec.verify(stored)?).ok_or_else(|| damaged("a stored key name is truncated"))
+        KeyName::decode(&self.codec.verify(stored)?)
+            .ok_or_else(|| damaged("a key name in the key catalogue is truncated"))
     }
 
     fn key(&self, token: u128, routed: &[u8]) -> [u8; KEY_BYTES] {

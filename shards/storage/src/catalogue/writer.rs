@@ -113,7 +113,10 @@ impl CatalogueWriter {
             self.home.erase()
         });
         if let Err(error) = erased {
-            tracing::debug!(%error, "cannot remove the files of a failed catalogue; they stay until a new one is opened");
+            tracing::debug!(
+                %error,
+                "cannot remove the files of a failed key catalogue; they stay until a new one is opened"
+            );
         }
     }
 
@@ -188,7 +191,7 @@ impl CatalogueWriter {
         let had_work = self.open.as_ref().is_some_and(OpenCatalogue::has_work);
         self.attempt(|open| {
             if disk_bytes_max < open.table.engine.disk_bytes() {
-                return Err(damaged("the engine does not free the space of deleted entries"));
+                return Err(damaged("the key catalogue's storage engine does not free the space of deleted entries"));
             }
             open.step(store, horizon)
         });
@@ -223,7 +226,7 @@ impl CatalogueWriter {
         self.values.remove(name);
         let bytes: usize = self.values.values().map(Bytes::len).sum();
         if CATALOGUE_VALUE_BYTES_MAX < bytes + value.len() || CATALOGUE_VALUES_MAX <= self.values.len() {
-            tracing::warn!(name, bytes = value.len(), "the catalogue is full; a metadata value was not saved");
+            tracing::warn!(name, bytes = value.len(), "the key catalogue is full; a metadata value was not saved");
         } else if !value.is_empty() {
             self.values.insert(name.to_owned(), value);
         }

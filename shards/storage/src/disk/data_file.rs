@@ -21,9 +21,9 @@ const PAGE: u64 = PAGE_BYTES as u64;
 /// The error for an encrypted file that none of the cluster keys can decrypt.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MissingKey {
-    #[error("it is encrypted, and no cluster key was given")]
+    #[error("the file is encrypted, and no cluster key was given")]
     NoKeys,
-    #[error("it is encrypted with a key that is not in {0}")]
+    #[error("the file is encrypted with a key that is not in {0}")]
     OtherKey(String),
 }
 

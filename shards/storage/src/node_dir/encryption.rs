@@ -56,7 +56,7 @@ pub(super) fn wrap_files_again(directory: &Path, keyring: &Keyring) -> Result<()
             .and_then(|found| if found == Wrapped::Outdated { wrap_again(file, keyring, key) } else { Ok(()) });
         match outcome {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                ControlFlow::Break(DirectoryError::io("write the new key into", file)(error))
+                ControlFlow::Break(DirectoryError::io("apply the new cluster key to the file", file)(error))
             }
             Ok(()) | Err(_) => ControlFlow::Continue(()),
         }

@@ -42,7 +42,7 @@ impl Hold {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(in_use(path, None)),
             // Continue without the directory lock, because some file systems can lock only regular files.
-            Err(TryLockError::Error(error)) => tracing::debug!(%error, "the directory itself cannot be locked"),
+            Err(TryLockError::Error(error)) => tracing::debug!(%error, "the data directory itself cannot be locked"),
         }
         if !path.join(LOCK).exists()
             && let Some(process) = user_of(path)
@@ -83,7 +83,7 @@ impl Hold {
     pub(super) fn release(&self) {
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
         if let Err(error) = self.directory.unlock() {
-            tracing::debug!(%error, "cannot unlock the directory; it stays locked until this process exits");
+            tracing::debug!(%error, "cannot unlock the data directory; it stays locked until this process exits");
         }
     }
 }

@@ -132,7 +132,7 @@ async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
         return Ok(wanted);
     }
     if 0 < wanted {
-        tracing::warn!("cannot reserve disk space for the log: not enough free space");
+        tracing::warn!("cannot reserve disk space for the write-ahead log: not enough free space");
     }
     Ok(0)
 }

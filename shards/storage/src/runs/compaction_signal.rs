@@ -112,6 +112,10 @@ impl CompactionSignal {
             state = rested.unwrap_or_else(PoisonError::into_inner).0;
             state.since = None;
         }
-        if state.is_stopping { Err(io::Error::new(io::ErrorKind::Interrupted, "the store is closed")) } else { Ok(()) }
+        if state.is_stopping {
+            Err(io::Error::new(io::ErrorKind::Interrupted, "the storage engine has been shut down"))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -59,7 +59,7 @@ fn read<D: RunDisk, T>(
 ) -> Option<T> {
     let damage = match read_side_file(disk, name).transpose()?.map_err(|error| error.to_string()).and_then(decode) {
         Ok(content) if is_its(&content) => return Some(content),
-        Ok(_) => "it belongs to a different data file (run)".to_owned(),
+        Ok(_) => "the index file belongs to a different data file".to_owned(),
         Err(damage) => damage,
     };
     tracing::warn!(file = name, damage, "cannot use an index file; rebuilding it");

@@ -73,7 +73,7 @@ impl Outline {
         let is_ordered = fences.fences.is_sorted_by(|one, next| one.key < next.key && one.offset < next.offset)
             && fences.fences.last().is_none_or(|last| u64::from(last.offset) < end);
         if !is_ordered || tokens.to < tokens.from || BUCKETS_MAX < expiry.0.len() {
-            return Err("its index entries (fences or buckets) are out of order".to_owned());
+            return Err("the entries of the index file are out of order".to_owned());
         }
         Ok(Outline { run: u64_at(bytes, 16), fences, expiry })
     }

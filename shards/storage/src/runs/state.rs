@@ -151,7 +151,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
         let outcome = RunWriter::create(&self.disk, name, &self.limits).and_then(write);
         if let Err(error) = remove_file(&self.disk, name) {
-            tracing::debug!(name, %error, "cannot delete a partially written run; it stays until the next start");
+            tracing::debug!(name, %error, "cannot delete a partially written data file; it stays until the next start");
         }
         outcome
     }
@@ -221,7 +221,11 @@ impl<D: RunDisk> StoreState<D> {
         let replaced: Vec<Arc<Run<D>>> = replaced.cloned().collect();
         for file in replaced.iter().flat_map(|run| [run.name.to_string()].into_iter().chain(index_files(&run.name))) {
             if let Err(error) = remove_file(&self.disk, &file) {
-                tracing::debug!(file, %error, "cannot delete a replaced file; it stays until the next start");
+                tracing::debug!(
+                    file,
+                    %error,
+                    "cannot delete a data file that compaction replaced; it stays until the next start"
+                );
             }
         }
         let mut retired = lock(&self.retired);

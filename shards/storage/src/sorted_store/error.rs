@@ -19,12 +19,12 @@ impl SortedStoreError {
     pub(crate) fn failed(path: &str, error: &io::Error) -> SortedStoreError {
         let remedy = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                "Free some space on its disk; the store resumes automatically"
+                "Free some space on that disk; the storage engine resumes automatically"
             }
-            _ if is_damage(error) => "Its files are damaged; restart the node, which then reports what is lost",
+            _ if is_damage(error) => "The data files are damaged; restart the node, which then reports what is lost",
             _ => "Check the disk and the kernel log; the operation will be retried",
         };
-        SortedStoreError::Failed(format!("the sorted store at {path} failed: {error}. {remedy}"))
+        SortedStoreError::Failed(format!("the storage engine at {path} failed: {error}. {remedy}"))
     }
 }
 

@@ -125,7 +125,7 @@ impl<D: Disk> WalWriter<D> {
     async fn write_with(&mut self, batch: Batch, may_use_reserve: bool) -> Result<Lsn, WriteFailure> {
         assert_eq!(batch.first_lsn(), self.position.next_lsn, "batches are written in order");
         if core::mem::replace(&mut self.is_writing, true) {
-            let error = StorageError::Poisoned { first: "an earlier write was interrupted".to_owned() };
+            let error = StorageError::Poisoned { first: "an earlier write to the log was interrupted".to_owned() };
             return Err(WriteFailure { batch, error });
         }
         let outcome = self.write_synced(&batch, may_use_reserve).await;

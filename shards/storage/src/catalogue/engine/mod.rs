@@ -52,8 +52,9 @@ pub trait CatalogueHome: Send {
 
 /// Runs code that calls an engine, and converts a panic into an error.
 pub(super) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    catch_unwind(AssertUnwindSafe(call))
-        .unwrap_or_else(|panic| Err(damaged(format!("the engine panicked: {}", panic_text(&*panic)))))
+    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
+        Err(damaged(format!("the key catalogue's storage engine panicked: {}", panic_text(&*panic))))
+    })
 }
 
 pub(super) fn damaged(what: impl Into<String>) -> io::Error {
