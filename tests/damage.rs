@@ -37,7 +37,7 @@ fn a_loss_is_told_exactly_and_stays_until_it_is_accepted() {
     assert!(is_told, "{:?}", http_get(admin, "/status"));
     // No other replica has the key, so the node does not wait for one.
     assert_eq!((metric(admin, "rondo_wounds"), metric(admin, "rondo_vnodes_wounded")), (1.0, 0.0));
-    assert!(cluster.node(0).log().contains("see rondo damage list"), "{}", cluster.node(0).log());
+    assert!(cluster.node(0).log().contains("see `rondo damage list`"), "{}", cluster.node(0).log());
 
     let said = json_of(&rondo(&["damage", "list", "--data", &data, "--json"]));
     let wounds = said["shards"][0]["wounds"].as_array().expect("a list");

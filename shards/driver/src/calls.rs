@@ -51,13 +51,13 @@ pub struct CallAnswer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallFailure {
     /// The called node's peer protocol version has no calls. Nothing was sent.
-    #[error("it runs an older version of rondo that does not support this call: upgrade it first")]
+    #[error("the node runs an older version of rondo that does not support this call: upgrade it first")]
     TooOld,
     /// The called node is unreachable or not a member. Nothing was sent.
-    #[error("it is unreachable")]
+    #[error("the node is unreachable")]
     OutOfReach,
     /// Too many calls already wait for answers. Nothing was sent.
-    #[error("too many calls are in progress: try again later")]
+    #[error("too many calls to other nodes are in progress: try again later")]
     Busy,
     /// The body exceeds the size limit. Nothing was sent.
     #[error("the request has more than {CALL_BODY_BYTES_MAX} bytes")]

@@ -95,7 +95,10 @@ impl Shard {
             let deletes_written = Arc::clone(&self.checkpoint.deletes_written);
             self.jobs.take_back(StoreJob::new(move |store| match store.write_deletes(&deletes) {
                 Ok(()) => drop(deletes_written.fetch_max(upto.0, Ordering::Release)),
-                Err(error) => tracing::warn!(%error, "cannot write deletes ahead of the next checkpoint"),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "cannot flush deletes to the data files early; the next checkpoint writes them"
+                ),
             }));
         }
     }

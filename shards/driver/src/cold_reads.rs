@@ -185,7 +185,7 @@ impl Shard {
     /// unanswered, so this shard takes no part in repair.
     fn lose_store_thread(&mut self, now: Now, reason: String, out: &mut Outputs) {
         let shard = self.index.0;
-        tracing::error!(shard, reason, "the store thread has exited; keys that are not in memory cannot be read");
+        tracing::error!(shard, reason, "the storage thread has exited; keys that are not in memory cannot be read");
         self.cold_reads.has_ended = true;
         self.cold_reads.trouble = Some(reason);
         self.store.checkpoint_failed();

@@ -133,7 +133,11 @@ impl Shard {
     }
 
     fn note_wounds(&mut self, wounds: Vec<Wound>) {
-        tracing::error!(shard = self.index.0, wounds = wounds.len(), "stored objects are damaged and marked as lost");
+        tracing::error!(
+            shard = self.index.0,
+            wounds = wounds.len(),
+            "stored objects are damaged; they are marked as lost on this replica"
+        );
         self.store.add_wounds(wounds);
         (self.log.owes_wounds, self.log.has_unrecorded_loss) = (true, true);
     }

@@ -222,27 +222,39 @@ impl Shard {
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }
             LogDone::WoundsNoted(Err(error)) => {
-                tracing::warn!(shard = self.index.0, %error, "cannot record the data loss; retrying");
+                tracing::warn!(
+                    shard = self.index.0,
+                    %error,
+                    "cannot save the list of lost key ranges to disk; retrying"
+                );
                 self.log.owes_wounds = true;
                 self.log.note_not_before = now.instant + NOTE_AGAIN_AFTER;
             }
             LogDone::RoomGiven(given) => {
                 if let Err(error) = &given {
-                    tracing::warn!(shard = self.index.0, %error, "the log could not release disk space");
+                    tracing::warn!(
+                        shard = self.index.0,
+                        %error,
+                        "cannot release the disk space reserved for the write-ahead log"
+                    );
                 }
                 self.disk.gave_room(!matches!(given, Ok(false)));
                 self.look_at_disk(now, out);
             }
             LogDone::Refilled(refilled) => {
                 if let Err(error) = &refilled {
-                    tracing::warn!(shard = self.index.0, %error, "cannot reserve disk space for the log");
+                    tracing::warn!(shard = self.index.0, %error, "cannot reserve disk space for the write-ahead log");
                 }
                 self.disk.refilled(matches!(refilled, Ok(true)), since_start(now));
                 self.look_at_disk(now, out);
             }
             LogDone::Sealed(sealed) => {
                 if let Err(error) = sealed {
-                    tracing::warn!(shard = self.index.0, %error, "cannot record the end position of the log");
+                    tracing::warn!(
+                        shard = self.index.0,
+                        %error,
+                        "cannot record the end position of the write-ahead log"
+                    );
                 }
                 self.log.end = End::Sealed { is_durable: true };
             }

@@ -72,7 +72,8 @@ impl Shard {
         if before.latest.epoch < known.swept.epoch {
             tracing::warn!(
                 shard = self.index.0,
-                "the data directory is an old copy; running a full repair from the other replicas"
+                "the data directory is an outdated copy of this node's data; running a full repair from the other \
+                 replicas"
             );
             self.add_wounds(now, vec![Wound::of_new_directory(now.wall.millis() / 1000)], out);
         }

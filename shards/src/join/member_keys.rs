@@ -30,7 +30,9 @@ impl Node {
                 let asked: Vec<_> = members.iter().map(|member| scope.spawn(|| ask(member))).collect();
                 asked
                     .into_iter()
-                    .map(|asked| asked.join().unwrap_or_else(|_| Err("the request failed".into())))
+                    .map(|asked| {
+                        asked.join().unwrap_or_else(|_| Err("the request for a member's TLS key failed".into()))
+                    })
                     .collect()
             })
         };

@@ -172,7 +172,7 @@ fn wait(
         }
         let trouble = troubles.join("; ");
         if !trouble.is_empty() && trouble != last {
-            tracing::warn!(trouble, "cannot join yet; trying again");
+            tracing::warn!(trouble, "cannot join the cluster yet; trying again");
             last = trouble;
         }
         order = orders.recv_timeout(JOIN_AGAIN_AFTER).ok().filter(|order| !order.is_disconnected());
@@ -196,7 +196,7 @@ fn found_with(
                 return Err(format!("there is a cluster already: {address} is a member, and this node will join it"));
             }
             JoinAnswer::Failed(error) => {
-                let remedy = "start it, or remove it from `join` and let it join later";
+                let remedy = "start that node, or remove it from `join` and let it join later";
                 return Err(format!(
                     "{address} does not answer, and may already belong to a cluster: {remedy} ({error})"
                 ));

@@ -79,8 +79,8 @@ pub(crate) fn rejoin_with_new_disk(
             None if !decides_alone && 0 < told => return Ok(known),
             None if OTHERS_HEARD_WITHIN <= began.elapsed() => {
                 tracing::warn!(
-                    "some members are unreachable; this node cannot vote on cluster changes until they accept its new \
-                     disk"
+                    "some members are unreachable; this node cannot vote on cluster changes until they accept its \
+                     new data directory"
                 );
                 return Ok(known);
             }

@@ -305,7 +305,7 @@ impl Write for Records<'_> {
 fn explain(error: rustls::Error) -> io::Error {
     match error {
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            io::Error::new(ErrorKind::InvalidData, "the other side does not support TLS")
+            io::Error::new(ErrorKind::InvalidData, "the remote end of the connection does not support TLS")
         }
         error => io::Error::new(ErrorKind::InvalidData, error),
     }

@@ -202,7 +202,7 @@ impl Reactor {
                     Err(reject) => reject.encode(out),
                 }));
             }
-            Ok(_) => malformed("the first frame of a link must be PEER_HELLO".to_owned()),
+            Ok(_) => malformed("the first message on a connection between nodes must be PEER_HELLO".to_owned()),
             Err(error) => malformed(error.to_string()),
         };
         // Reaching the wrong node is not an error, because a member tries all known addresses of the peer that it is

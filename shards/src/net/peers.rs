@@ -119,7 +119,7 @@ impl Reactor {
             }
             LinkAction::Break { link } => {
                 if let Some(LinkSocket { socket, peer, .. }) = self.peers.sockets.remove(&link) {
-                    let trouble = "closed: the peer stopped responding or restarted".to_owned();
+                    let trouble = "connection closed: the peer stopped responding or restarted".to_owned();
                     self.peers.troubles.insert(peer, [("".into(), trouble)].into());
                     socket.shutdown();
                 }

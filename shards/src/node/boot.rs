@@ -134,7 +134,11 @@ pub(crate) fn listen_for_redis(port: &RedisPort) -> Result<Option<(Vec<TcpListen
     if port.is_optional
         && let Err(error) = bind(port.listen)
     {
-        tracing::warn!(address = %port.listen, %error, "cannot listen for Redis clients; set another address with redis-listen");
+        tracing::warn!(
+            address = %port.listen,
+            %error,
+            "cannot listen for Redis clients; set another address with `redis-listen`"
+        );
         return Ok(None);
     }
     listen_on_each(port.listen, &port.beside).map(Some)

@@ -63,7 +63,10 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
     })?;
     tracing::info!(?report, "moved all vnodes");
     if let Some(reason) = &report.leftover {
-        tracing::warn!(reason, "cannot remove the old shard layout; retrying at the next start");
+        tracing::warn!(
+            reason,
+            "cannot remove the files left from the previous number of shards; retrying at the next start"
+        );
     }
     if report.has_lost {
         renew_incarnation(directory)?;

@@ -405,7 +405,7 @@ impl Node {
             if !life.is_stopping.load(Ordering::Acquire) {
                 life.has_failed.store(true, Ordering::Release);
                 let reason = ended.as_ref().err().cloned().unwrap_or_else(|| "it returned".to_owned());
-                tracing::error!(shard = shard.0, reason, "a shard's executor exited unexpectedly");
+                tracing::error!(shard = shard.0, reason, "a shard's thread exited unexpectedly");
                 // Ignore a failed send: if the receiver is gone, the node is already shutting down.
                 let _ = failed.send(ShardFailure { shard, reason });
             }
@@ -429,9 +429,10 @@ impl Node {
     fn first_failure(&self) -> StartError {
         match self.failures.recv_timeout(FAILURE_REPORT_LIMIT) {
             Ok(ShardFailure { shard, reason }) => StartError::Executor { shard, reason },
-            Err(_) => {
-                StartError::Executor { shard: ShardIndex(0), reason: "it exited without reporting a reason".to_owned() }
-            }
+            Err(_) => StartError::Executor {
+                shard: ShardIndex(0),
+                reason: "the thread exited without reporting a reason".to_owned(),
+            },
         }
     }
 
@@ -455,7 +456,10 @@ fn mark_clean(directory: NodeDir) -> bool {
     match directory.close_clean() {
         Ok(()) => true,
         Err(error) => {
-            tracing::error!(%error, "cannot record a clean shutdown in the data directory; the next start uses a new incarnation");
+            tracing::error!(
+                %error,
+                "cannot record a clean shutdown in the data directory; the next start is treated as one after a crash"
+            );
             false
         }
     }

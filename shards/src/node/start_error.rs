@@ -33,7 +33,7 @@ pub enum StartError {
         error: Box<RelayoutError>,
     },
     /// The start was cancelled.
-    #[error("stopped during startup")]
+    #[error("the node was stopped during startup")]
     Interrupted,
     #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: io::Error },

@@ -146,7 +146,7 @@ fn superseded(name: &str) -> StartError {
 }
 
 fn no_member(name: &str) -> StartError {
-    let remedy = "start it with an empty directory and --join to rejoin";
+    let remedy = "start the node with an empty directory and --join to rejoin";
     contradiction(format!("{name} is no longer a member of the cluster: {remedy}"))
 }
 
@@ -229,7 +229,9 @@ pub(crate) fn keep(
                     );
                     outlook.adopt(view, &mesh);
                 }
-                Err(error) => tracing::error!(%error, "the agreed topology is not a valid ring"),
+                Err(error) => {
+                    tracing::error!(%error, "the topology that the cluster agreed on is not a valid token ring")
+                }
             },
         }
     }

@@ -30,8 +30,8 @@ impl Losses {
                     losses,
                     vnodes = in_words(vnodes),
                     "acknowledged data is missing: these virtual nodes do not serve requests until they are repaired \
-                     from the other replicas. Keys without another replica are reported as unreadable; see rondo \
-                     damage list"
+                     from the other replicas. Keys without another replica are reported as unreadable; see `rondo \
+                     damage list`"
                 );
             } else if losses < wounds.len() && 0 < vnodes.len() {
                 tracing::info!(

@@ -54,7 +54,7 @@ pub fn greet(
                 refuse(ErrorCode::Version, message)
             }
         },
-        Ok(_) => refuse(ErrorCode::HelloExpected, "the first frame must be HELLO".to_owned()),
+        Ok(_) => refuse(ErrorCode::HelloExpected, "the first message on a client connection must be HELLO".to_owned()),
         Err(error) => refuse(ErrorReply::of_decode(&error).code, error.to_string()),
     }
 }
