@@ -297,7 +297,7 @@ fn an_answer_of_another_epoch_does_not_count() {
         PeerMessage::Compare { ticket, .. } => Some(*ticket),
         _ => None,
     });
-    let (failed, ticket) = (world.stats(0).pulls_failed, asked.expect("he has copies"));
+    let (failed, ticket) = (world.stats(0).pulls_failed, asked.expect("the peer has copies"));
     let summaries = vec![NodeDigest::default()];
     world.say_in(7, "guest", 0, PeerMessage::Compared { ticket, source_state: SourceState::default(), summaries });
     world.pass(Duration::from_millis(1));

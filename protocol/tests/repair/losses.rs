@@ -25,7 +25,7 @@ fn fingerprints_are_dropped_with_the_data_that_were_lost() {
     world.nodes[1].store.clear();
     world.deliver(1, Event::Wounded { ranges: vec![TokenRange::ALL] });
     world.repair();
-    assert_eq!(world.nodes[1].store.len(), 100, "whoever believes what he knew before finds no difference");
+    assert_eq!(world.nodes[1].store.len(), 100, "a node that trusts its earlier state finds no difference");
 }
 
 #[test]
