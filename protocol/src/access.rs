@@ -150,7 +150,7 @@ pub enum LoginError {
 pub enum AccessError {
     #[error("{name:?} is not a valid user name: use 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -")]
     BadName { name: String },
-    #[error("anonymous is reserved for clients without a login: choose another name")]
+    #[error("the user name `anonymous` is reserved for clients without a login: choose another name")]
     Anonymous,
     #[error("duplicate user {name}")]
     TwoOfAName { name: String },

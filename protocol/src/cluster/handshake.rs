@@ -77,7 +77,7 @@ pub fn judge(
 pub fn lacks_cluster_key(me: &str, name: &str) -> String {
     format!(
         "{me} accepts only nodes that know the cluster key, and {name} has a new data directory: give it the \
-         cluster-key-file of the other nodes"
+         `cluster-key-file` of the other nodes"
     )
 }
 

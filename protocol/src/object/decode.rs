@@ -43,10 +43,10 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), ObjectDecodeError> {
 
 fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
     if bytes.len() < HEADER_BYTES {
-        return wrong("the header is truncated", bytes.len());
+        return wrong("the object header is truncated", bytes.len());
     }
     if OBJECT_BYTES_MAX < bytes.len() {
-        return wrong("the size limit is exceeded", OBJECT_BYTES_MAX);
+        return wrong("the object is larger than the maximum object size", OBJECT_BYTES_MAX);
     }
     let counts = Counts::read(bytes);
     match (bytes[0], bytes[1], bytes[6], bytes[7]) {
@@ -67,7 +67,7 @@ fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
 /// Validates the encoded sibling at offset `at`. Returns its dot (write ID) and its end offset.
 fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeError> {
     let Some(header) = bytes[at..].first_chunk::<SIBLING_HEADER_BYTES>() else {
-        return wrong("a sibling is truncated", bytes.len());
+        return wrong("a sibling (concurrent version) of the object is truncated", bytes.len());
     };
     let header = SiblingHeader::read(header);
     if header.dot.hlc.0 == 0 {

@@ -276,9 +276,10 @@ impl RegisterRecord {
     pub(crate) fn check(bytes: &Bytes) -> Result<(), ObjectDecodeError> {
         let wrong = |what| ObjectDecodeError { what, at: 0 };
         if OBJECT_BYTES_MAX < bytes.len() {
-            return Err(wrong("the size limit is exceeded"));
+            return Err(wrong("the register is larger than the maximum object size"));
         }
-        let record = RegisterRecord::read(bytes.clone()).map_err(|_| wrong("the register cannot be decoded"))?;
+        let record =
+            RegisterRecord::read(bytes.clone()).map_err(|_| wrong("the stored register value cannot be decoded"))?;
         let is_small = record.value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
         let is_ours =
             is_small && record.expires_at.is_none_or(|expiry| expiry.millis() != 0) && record.to_bytes() == *bytes;

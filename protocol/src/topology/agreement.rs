@@ -60,8 +60,8 @@ pub enum Undecided {
     Senseless(#[from] ChangeError),
     /// Too few voters answered in time. The outcome is unknown: the change may still take effect.
     #[error(
-        "too few of the voting nodes ({voters}) answered in time; the change may still be made: check rondo \
-         cluster status"
+        "too few of the voting nodes ({voters}) answered in time; the change may still be made: check `rondo cluster \
+         status`"
     )]
     NoMajority { voters: String },
 }

@@ -118,7 +118,7 @@ pub enum ChangeError {
     #[error("{name} is already a member")]
     MemberExists { name: String },
     /// The member's data directory was declared lost. Its data may be older than what the cluster has since agreed on.
-    #[error("the data directory of {name} was declared lost; start it with an empty one and --join")]
+    #[error("the data directory of {name} was declared lost; start the node with an empty directory and --join")]
     GivenUp { name: String },
     /// The join request is outdated: the member has received yet another data directory in the meantime, which the join
     /// would replace.
@@ -129,7 +129,7 @@ pub enum ChangeError {
     /// No data directory needs readmission: the topology has all their current IDs.
     #[error("no member needs to be readmitted: all data directories are already known to the cluster")]
     NobodyToReadmit,
-    #[error("there is no member {name}; rondo status lists the members")]
+    #[error("there is no member {name}; `rondo status` lists the members")]
     UnknownMember { name: String },
     /// The member still owns keys, which would be lost.
     #[error("{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first")]
@@ -138,7 +138,7 @@ pub enum ChangeError {
     #[error("{name} already stores or is about to receive keys: start a new node with --join, and use that one")]
     KeepsKeys { name: String },
     /// The topology has changed since the change was planned.
-    #[error("the topology has changed since this was planned (epoch {planned}, now {found}); plan it again")]
+    #[error("the topology has changed since this change was planned (epoch {planned}, now {found}); plan it again")]
     OldPlan {
         /// The epoch of the plan.
         planned: u64,
@@ -152,7 +152,7 @@ pub enum ChangeError {
     NobodyKeeps,
     /// No tombstone sweep can start, because a ring change is in progress and some replicas still have to receive
     /// objects.
-    #[error("keys are moving: tombstones are kept until the move completes")]
+    #[error("keys are moving between nodes: tombstones are kept until the move completes")]
     KeysMove,
     #[error("keyspace {name} already exists")]
     KeyspaceExists { name: String },
@@ -162,12 +162,12 @@ pub enum ChangeError {
          or wait"
     )]
     KeysLeft { name: String },
-    #[error("there is no keyspace {name}; rondo keyspace list lists the keyspaces")]
+    #[error("there is no keyspace {name}; `rondo keyspace list` lists the keyspaces")]
     UnknownKeyspace { name: String },
     /// The request is based on an older state of the keyspace, and would undo another change.
-    #[error("keyspace {name} was altered concurrently; check rondo keyspace list and try again")]
+    #[error("keyspace {name} was altered concurrently; check `rondo keyspace list` and try again")]
     AlteredBefore { name: String },
-    #[error("the policy of a keyspace cannot be changed; create another one")]
+    #[error("the conflict policy of a keyspace cannot be changed; create another keyspace")]
     FixedPolicy,
     /// A default consistency level requires more replicas than the keyspace has.
     #[error(
@@ -181,7 +181,7 @@ pub enum ChangeError {
     /// refused.
     #[error("the TTL of a keyspace ({ttl:?}) is longer than its maximum TTL ({ttl_max:?})")]
     BadTtl { ttl: Duration, ttl_max: Duration },
-    #[error("the users were changed concurrently; check rondo user list and try again")]
+    #[error("the users were changed concurrently; check `rondo user list` and try again")]
     AccessChangedBefore,
     /// A member has no node key for TLS, so passwords and rights would travel in plain text.
     #[error("the TLS key of node {name} is not known yet: try again")]

@@ -45,7 +45,7 @@ impl core::str::FromStr for Level {
             "all" => Ok(Level::All),
             number => match number.parse() {
                 Ok(count @ 1..) => Ok(Level::Count(count)),
-                _ => Err("expected one, quorum, all, or a number of replicas"),
+                _ => Err("expected `one`, `quorum`, `all`, or a number of replicas"),
             },
         }
     }

@@ -274,7 +274,7 @@ fn whose_silence_is_surprising_goes_out_of_reach_and_is_back_with_the_next_word(
     assert!(!desk.links.is_up(desk.peer));
     desk.links.heard(links[0], Words::default(), desk.now, &mut desk.actions);
     let back = [desk.changed(0, 2, true), missed(links[0], 1)];
-    assert_eq!(desk.wanted(), back, "he may not know that he was away");
+    assert_eq!(desk.wanted(), back, "the peer may not know that it was unreachable");
     desk.pass(LINK_SILENCE_MAX, &links[1..]);
     assert_eq!(
         desk.wanted(),
@@ -311,7 +311,7 @@ fn a_shard_that_has_stalled_itself_gives_up_no_link() {
         desk.now = desk.now + Duration::from_secs(60);
         desk.links.look(desk.now, &mut desk.actions);
         desk.pass(Duration::from_millis(900), &[]);
-        assert_eq!(desk.wanted(), [], "what was said to him may still lie there unread");
+        assert_eq!(desk.wanted(), [], "messages sent to the peer may still be unread");
         desk.pass(Duration::from_secs(1), &[link]);
     }
 }
