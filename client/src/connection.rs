@@ -76,10 +76,13 @@ impl Connection {
         let opening = Opening::shake_hands(target, login);
         let opened = match timeout(CONNECT_TIMEOUT, opening).await {
             Ok(opened) => opened?,
-            Err(_) => return Err(unreachable(&address, "the handshake did not complete within 2 s")),
+            Err(_) => return Err(unreachable(&address, "the connection handshake did not complete within 2 s")),
         };
-        let routing =
-            opened.session.welcome().cloned().ok_or_else(|| unreachable(&address, "no handshake response"))?;
+        let routing = opened
+            .session
+            .welcome()
+            .cloned()
+            .ok_or_else(|| unreachable(&address, "the node did not answer the connection handshake"))?;
         let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, metrics.count_connection()).run());
@@ -222,9 +225,10 @@ fn not_welcome(address: &Arc<str>, login: &Login, error: SessionError) -> Error 
     match error {
         SessionError::Rejected { code: ErrorCode::Authentication, reason } => Error::login_refused(address, reason),
         // Older nodes reject a hello with a login as malformed.
-        SessionError::Rejected { code: ErrorCode::Malformed, .. } if login.user().is_some() => {
-            Error::node_refused(address, "it does not support users: upgrade the node, or connect without a login")
-        }
+        SessionError::Rejected { code: ErrorCode::Malformed, .. } if login.user().is_some() => Error::node_refused(
+            address,
+            "the node does not support users: upgrade the node, or connect without a login",
+        ),
         error => unreachable(address, format!("invalid handshake response: {error}")),
     }
 }
@@ -247,7 +251,7 @@ impl Task {
 
     async fn run(mut self) {
         let error = match self.converse().await {
-            Ok(()) => lost(&self.address, "closed by this client"),
+            Ok(()) => lost(&self.address, "this client closed the connection"),
             Err(error) => error,
         };
         for waiter in self.link.session.close() {
@@ -339,7 +343,7 @@ impl Task {
     /// Reads outstanding replies after the last handle was dropped.
     async fn read_last(&mut self) -> Result<(), Error> {
         if timeout(Duration::from_secs(1), self.link.stream.readable()).await.is_err() {
-            return Err(lost(&self.address, "closed by this client"));
+            return Err(lost(&self.address, "this client closed the connection"));
         }
         self.read()
     }

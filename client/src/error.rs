@@ -273,7 +273,7 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::DiskFull => ("disk_full", "the node's disk is full: it accepts only deletes; try another node"),
         Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes; try another node"),
         Refusal::Stopping => ("stopping", "the node is stopping; try another node"),
-        Refusal::BadRequest => ("bad_request", "the request is not valid"),
+        Refusal::BadRequest => ("bad_request", "the node rejected the request as malformed"),
         Refusal::ReplyFull => {
             ("reply_full", "the reply is too large to include this key; request it in a smaller batch")
         }
@@ -282,13 +282,13 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         }
         Refusal::OtherPolicy => (
             "other_policy",
-            "the keyspace does not support this operation: use change for registers, and put or delete for \
-             other keyspaces",
+            "the keyspace does not support this operation: use `change` in register keyspaces, and `put` or `delete` \
+             in others",
         ),
         Refusal::NotRemembered => {
             ("not_remembered", "the change may already have been applied; get the key to check its value")
         }
-        Refusal::BadTtl => ("bad_ttl", "the TTL exceeds the keyspace's maximum; rondo keyspace list shows the limit"),
+        Refusal::BadTtl => ("bad_ttl", "the TTL exceeds the keyspace's maximum; `rondo keyspace list` shows the limit"),
         Refusal::HintsFull => {
             ("hints_full", "replicas are down, and the hint storage for them is full; bring them back, or try later")
         }

@@ -215,7 +215,10 @@ impl Lease {
         let options = self.options.clone().ttl(Duration::MAX);
         let sum = self.client.change(FENCE_KEY, Condition::Always, Action::Add(1), &options).await?;
         if !sum.is_made {
-            return Err(Error::unsuitable_keyspace(&options.keyspace, "the value of rondo:fence is not a number"));
+            return Err(Error::unsuitable_keyspace(
+                &options.keyspace,
+                "the fencing token counter (key `rondo:fence`) is not a number",
+            ));
         }
         sum.value.and_then(|digits| str::from_utf8(&digits).ok()?.parse().ok()).ok_or_else(wrong_kind)
     }

@@ -201,7 +201,7 @@ impl Pool {
         // Fail fast if another caller failed to connect while this one waited for the slot. If every waiting caller
         // tried in turn, the last one would wait for all of their timeouts.
         if !was_shunned && self.is_shunned(&target.address) {
-            return Err(unreachable(&target.address, "a recent attempt to connect to it failed"));
+            return Err(unreachable(&target.address, "a recent attempt to connect to this node failed"));
         }
         match Connection::open(target, &self.login, &self.metrics).await {
             Ok((connection, routing)) => {

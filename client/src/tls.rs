@@ -91,11 +91,11 @@ pub fn explain(error: &io::Error) -> Option<String> {
         rustls::Error::InvalidCertificate(certificate) => certificate,
         // The node's first bytes are not TLS. Corruption later in the stream gives a different error.
         rustls::Error::InvalidMessage(_) => {
-            return Some("it does not support TLS: upgrade the node, or connect without a CA file".to_owned());
+            return Some("the node does not support TLS: upgrade the node, or connect without a CA file".to_owned());
         }
         rustls::Error::AlertReceived(alert) => {
             return Some(format!(
-                "it rejected the TLS handshake ({alert:?}): is this the client port (7600 by default)?"
+                "the node rejected the TLS handshake ({alert:?}): is this the client port (7600 by default)?"
             ));
         }
         _ => return None,
@@ -106,15 +106,20 @@ pub fn explain(error: &io::Error) -> Option<String> {
             format!("its certificate is not for {host}: add {host} to http-hosts of the node, or to its tls-cert")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is not signed by the given CA file: `rondo cluster ca` prints the right one, unless the node has a tls-cert".to_owned()
+            "the node's certificate is not signed by the given CA file: `rondo cluster ca` prints the right one, \
+             unless the node has a tls-cert"
+                .to_owned()
         }
         CertificateError::ExpiredContext { .. } => {
-            format!("its {certificate}: renew the node's tls-cert, or if it has none, compare the clocks of both machines")
+            format!(
+                "the node's {certificate}: renew its `tls-cert`, or if it has none, compare the clocks of both \
+                 machines"
+            )
         }
         CertificateError::NotValidYetContext { .. } => {
-            format!("its {certificate}: compare the clocks of both machines")
+            format!("the node's {certificate}: compare the clocks of both machines")
         }
-        other => format!("its certificate is invalid: {other}"),
+        other => format!("the node's certificate is invalid: {other}"),
     })
 }
 

@@ -232,7 +232,7 @@ async fn a_machine_without_power_is_waited_for_once_by_all_together() {
         }
     };
     // If the puts waited for the connect timeout one after another, they would take half a minute.
-    tokio::time::timeout(Duration::from_secs(10), all).await.expect("nobody waits for those before him");
+    tokio::time::timeout(Duration::from_secs(10), all).await.expect("no request waits for earlier ones");
 }
 
 #[test]

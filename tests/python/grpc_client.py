@@ -120,7 +120,7 @@ for wrong in (dict(cursor=loaded.loaded.cursor), dict(cursor="x"), dict(keys=[b"
 for message, call, expected, words in [
     (rondo.GetRequest(), kv.Get, grpc.StatusCode.INVALID_ARGUMENT, "a key must have 1 to 4096 bytes"),
     (rondo.GetRequest(keyspace="nowhere", key=b"k"), kv.Get, grpc.StatusCode.NOT_FOUND, "default"),
-    (rondo.PutRequest(key=b"k", only_if=absent), kv.Put, grpc.StatusCode.FAILED_PRECONDITION, "registers"),
+    (rondo.PutRequest(key=b"k", only_if=absent), kv.Put, grpc.StatusCode.FAILED_PRECONDITION, "register keyspaces"),
     (rondo.PutRequest(key=b"k", value=bytes(1048577)), kv.Put, grpc.StatusCode.INVALID_ARGUMENT, "1048576"),
     (rondo.PutRequest(**register, only_if=rondo.Condition()), kv.Put, grpc.StatusCode.INVALID_ARGUMENT, "only_if"),
     (rondo.PutRequest(key=b"k", value=bytes(9 << 20)), kv.Put, grpc.StatusCode.INVALID_ARGUMENT, "8388613"),

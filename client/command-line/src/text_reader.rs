@@ -76,9 +76,9 @@ impl<R: Read> TextReader<R> {
             left = self.rest[2 * units.len()..].to_vec();
         }
         if read == 0 && !left.is_empty() {
-            return Err(invalid("the last character is truncated"));
+            return Err(invalid("the file ends in the middle of a character"));
         }
-        let text = String::from_utf16(&units).map_err(|_| invalid("it contains an unpaired surrogate"))?;
+        let text = String::from_utf16(&units).map_err(|_| invalid("the file contains an unpaired surrogate"))?;
         (self.ready, self.handed_on, self.rest) = (text.into_bytes(), 0, left);
         Ok(read > 0)
     }

@@ -27,7 +27,7 @@ impl Call {
     }
 
     pub fn take_work(&self) -> PyResult<Work> {
-        lock(&self.work).take().ok_or_else(|| PyRuntimeError::new_err("the call has already started"))
+        lock(&self.work).take().ok_or_else(|| PyRuntimeError::new_err("this request cannot be started twice"))
     }
 }
 

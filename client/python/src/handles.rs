@@ -45,7 +45,7 @@ impl Update {
 }
 
 fn in_use() -> PyErr {
-    PyRuntimeError::new_err("the update is in use, or belongs to another process")
+    PyRuntimeError::new_err("this update is already running, or was created in another process before a fork")
 }
 
 impl Lock {

@@ -46,7 +46,7 @@ pub(super) fn spawn(
     tokio::spawn(async move {
         let mut outcome = match &target {
             Some(target) => ask(&pool, target, query, timeout).await,
-            None => Err(unreachable(&format!("node {}", to.node).into(), "its address is not known yet")),
+            None => Err(unreachable(&format!("node {}", to.node).into(), "the node's address is not known yet")),
         };
         match &outcome {
             Ok(WatchReply::Changes(reply)) if epoch < reply.epoch => pool.refresh_later_at(target),
