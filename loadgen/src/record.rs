@@ -104,7 +104,7 @@ impl Record {
         let mut line = String::new();
         reader.read_line(&mut line)?;
         if line.trim_end() != TITLE {
-            return Err(broken(1, "the first line is not a valid record header"));
+            return Err(broken(1, "the first line is not a valid header of a file written by --record"));
         }
         let mut record = Record::default();
         for number in 2.. {

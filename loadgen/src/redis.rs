@@ -126,7 +126,8 @@ impl<T> RedisSession<T> {
             self.take_welcome(reply)?;
             return Ok(None);
         }
-        let asked = self.unanswered.pop_front().ok_or_else(|| wrong("it sent a reply with no request pending"))?;
+        let asked =
+            self.unanswered.pop_front().ok_or_else(|| wrong("the server sent a reply with no request pending"))?;
         self.late_answers += u64::from(asked.is_none());
         Ok(asked)
     }
@@ -193,16 +194,16 @@ fn first_reply(bytes: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
     let Some(end) = bytes.iter().take(REDIS_LINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
         // The first byte reveals a wrong protocol, without waiting for the end of the line.
         let is_possible = bytes.len() < REDIS_LINE_BYTES_MAX && bytes.first().is_none_or(|kind| b"+-:$".contains(kind));
-        return if is_possible { Ok(None) } else { Err(wrong("its reply is not valid Redis protocol")) };
+        return if is_possible { Ok(None) } else { Err(wrong("the server's reply is not valid Redis protocol")) };
     };
     let line = bytes[..end].strip_suffix(b"\r").ok_or_else(|| wrong("a reply line is not terminated"))?;
-    let (kind, line) = line.split_first().ok_or_else(|| wrong("its reply is not valid Redis protocol"))?;
+    let (kind, line) = line.split_first().ok_or_else(|| wrong("the server's reply is not valid Redis protocol"))?;
     let start = end + 1;
     match kind {
         b'+' | b':' => return Ok(Some((Reply::Line(line), start))),
         b'-' => return Ok(Some((Reply::Error(line), start))),
         b'$' => {}
-        _ => return Err(wrong("its reply is not valid Redis protocol")),
+        _ => return Err(wrong("the server's reply is not valid Redis protocol")),
     }
     let length = core::str::from_utf8(line).ok().and_then(|length| length.parse::<i64>().ok());
     let length = match length {

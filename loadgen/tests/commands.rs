@@ -217,7 +217,7 @@ fn a_workload_file_says_what_is_asked_and_a_change_replaces_what_it_has_read() {
     check(&servers[0], &format!("verify --keyspace siblings --record {record}"), 0);
     let client = blocking::Client::connect(&[servers[0].address()]).expect("a server answers");
     let changed = client.get("key-000000000049", &Options::new().keyspace("siblings")).expect("an answer");
-    assert_eq!(changed.values.len(), 1, "who writes with what he has seen leaves no sibling");
+    assert_eq!(changed.values.len(), 1, "a write with the context of its read leaves no sibling");
 }
 
 #[test]

@@ -80,8 +80,8 @@ impl TryFrom<Shares> for Mix {
         let sum: f64 = all.iter().sum();
         if all.iter().any(|share| !(0.0..=1.0).contains(share)) || (sum - 1.0).abs() > 1e-6 {
             return Err(format!(
-                "the shares of get, put, insert and modify must be from 0 to 1 and add up to 1; these add up to \
-                 {}",
+                "the shares of `get`, `put`, `insert` and `modify` must be from 0 to 1 and add up to 1; these add up \
+                 to {}",
                 (sum * 1e6).round() / 1e6
             ));
         }

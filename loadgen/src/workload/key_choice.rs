@@ -64,7 +64,7 @@ impl core::str::FromStr for KeyChoice {
 
 fn parse_theta(text: &str) -> Result<f64, String> {
     let theta = text.parse().ok().filter(|theta| *theta > 0.0 && *theta <= 10.0);
-    theta.ok_or_else(|| format!("theta must be a number above 0 and at most 10, not {text:?}"))
+    theta.ok_or_else(|| format!("the Zipfian exponent THETA must be a number above 0 and at most 10, not {text:?}"))
 }
 
 fn parse_hot_set(text: &str) -> Result<KeyChoice, String> {
