@@ -94,7 +94,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let node = match Node::start_watched(node, &on_step, lifecycle.orders()) {
         Ok(node) => node,
         Err(StartError::Interrupted) => {
-            tracing::info!("stopped during startup");
+            tracing::info!("the node was stopped during startup");
             return Ok(Exit::Done);
         }
         Err(error) => return Err(error.into()),
@@ -102,7 +102,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
     jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs))
         .map_err(failed("cannot serve calls from other nodes"))?;
-    keys.start(Arc::clone(&lifecycle)).map_err(failed("cannot compare the cluster keys"))?;
+    keys.start(Arc::clone(&lifecycle))
+        .map_err(failed("cannot compare this node's cluster key with those of the other nodes"))?;
     crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))
         .map_err(failed("cannot schedule backups"))?;
     supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot monitor the shards"))?;
@@ -139,7 +140,7 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     if stopped.left > 0 {
         tracing::warn!(
             shards = stopped.left,
-            "stopped without waiting for all shards; the next start uses a new incarnation"
+            "stopped without waiting for all shards; the next start is treated as one after a crash"
         );
         // Shard threads are still running, so skip exit handlers: a library's cleanup could block on those threads or
         // race with them.
@@ -161,7 +162,9 @@ fn reload(certificate: &ServerCertificate, advertised: &str) {
     match certificate.reload() {
         Ok(true) => tracing::info!("SIGHUP: reloaded tls-cert and tls-key"),
         Ok(false) => tracing::info!("SIGHUP: nothing to reload; the node keeps running (SIGTERM stops it)"),
-        Err(error) => tracing::error!(%error, "SIGHUP: the current certificate stays in use"),
+        Err(error) => {
+            tracing::error!(%error, "cannot reload the TLS certificate on SIGHUP: the current certificate stays in use")
+        }
     }
     warn_of(certificate, advertised);
 }
@@ -217,7 +220,11 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
     let status = lifecycle.with_node(|node| node.status());
     let bound = MemoryBound::of(node);
     if let Some(memory) = rondo_shards::memory_of_machine().filter(|memory| *memory < bound.total()) {
-        tracing::warn!(memory_mib = memory >> 20, %bound, "the node's peak memory use exceeds the machine's memory: lower cache-mib or filter-mib");
+        tracing::warn!(
+            memory_mib = memory >> 20,
+            %bound,
+            "the node's peak memory use exceeds the machine's memory: lower `cache-mib` or `filter-mib`"
+        );
     }
     let (clients, peers, redis) = status.map_or((node.listen, node.peer_listen, None), |status| {
         (status.listen, status.peer_listen, status.redis_listen)

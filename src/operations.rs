@@ -56,18 +56,18 @@ pub(crate) struct Group {
 impl WrittenOperation {
     /// Validates the operation, and converts it into a step.
     pub(crate) fn step(self) -> Result<Step, String> {
-        let key = one_of("key", self.key, self.key_base64)?.ok_or("the key is missing")?;
+        let key = one_of("key", self.key, self.key_base64)?.ok_or("the operation needs `key` or `key_base64`")?;
         let value = one_of("value", self.value, self.value_base64)?;
         let context = self.context.as_deref().map(parse_context).transpose()?.unwrap_or_default();
         let ttl = self.ttl_ms.as_ref().map(parse_ttl).transpose()?;
         let operation = match (self.op, value) {
-            (Verb::Get | Verb::Delete, _) if ttl.is_some() => return Err("ttl_ms is only valid for a put".to_owned()),
+            (Verb::Get | Verb::Delete, _) if ttl.is_some() => return Err("`ttl_ms` is only valid for a put".to_owned()),
             (Verb::Get, None) if context.is_empty() => Operation::get(key),
-            (Verb::Get, None) => return Err("context is not valid for a get".to_owned()),
+            (Verb::Get, None) => return Err("`context` is not valid for a get".to_owned()),
             (Verb::Put, Some(value)) => Operation::put(key, value).seen(context).ttl(ttl),
-            (Verb::Put, None) => return Err("a put needs a value or value_base64".to_owned()),
+            (Verb::Put, None) => return Err("a put needs `value` or `value_base64`".to_owned()),
             (Verb::Delete, None) => Operation::delete(key).seen(context),
-            (Verb::Get | Verb::Delete, Some(_)) => return Err("value is only valid for a put".to_owned()),
+            (Verb::Get | Verb::Delete, Some(_)) => return Err("`value` is only valid for a put".to_owned()),
         };
         Ok(Step { keyspace: self.keyspace, operation })
     }
@@ -81,12 +81,12 @@ fn parse_ttl(number: &Number) -> Result<Duration, String> {
     let millis = millis.filter(|millis| *millis != 0);
     millis
         .map(Duration::from_millis)
-        .ok_or_else(|| "ttl_ms must be a whole number of milliseconds, 1 or more".to_owned())
+        .ok_or_else(|| "`ttl_ms` must be a whole number of milliseconds, 1 or more".to_owned())
 }
 
 fn one_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(format!("specify {name} or {name}_base64, not both")),
+        (Some(_), Some(_)) => Err(format!("specify `{name}` or `{name}_base64`, not both")),
         (Some(text), None) => Ok(Some(text.into_bytes())),
         (None, Some(base64)) => parse_base64(&base64).map(Some),
         (None, None) => Ok(None),

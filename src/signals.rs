@@ -37,7 +37,7 @@ pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Fa
             let _ = sender.try_send(signal_hook::low_level::signal_name(first).unwrap_or("signal"));
         }
         if ends.next().is_some() {
-            tracing::warn!("second signal: exiting immediately");
+            tracing::warn!("received a second stop signal: exiting immediately");
             logging::flush();
             signal_hook::low_level::exit(Exit::Interrupted as i32);
         }

@@ -182,7 +182,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
                 .into(),
         ),
         Trouble::StoreDown => (
-            format!("The sorted store of {list} is down and being reopened."),
+            format!("The storage engine of {list} is down and being reopened."),
             "Wait; if this persists, `rondo status --admin ADDR` of that node shows why.".into(),
         ),
         Trouble::OutOfReach => (
@@ -213,7 +213,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
         ),
         Trouble::CertificateExpired => (
             format!("The certificate of {list} has expired: clients cannot connect there over TLS."),
-            "Renew the files in tls-cert and tls-key there, then `systemctl reload rondo` or SIGHUP.".into(),
+            "Renew the files in `tls-cert` and `tls-key` there, then `systemctl reload rondo` or SIGHUP.".into(),
         ),
         Trouble::ClusterKeyApart => (
             format!("The cluster key of {list} is unknown to other members: backups need several keys, and a lost \
@@ -319,7 +319,7 @@ mod tests {
             "n2 reports a problem that this version of rondo does not know.",
             "Run `rondo status --admin ADDR` for that node",
         );
-        check_one(StoreDown, "The sorted store of n2 is down and being reopened.", "Wait; if this persists");
+        check_one(StoreDown, "The storage engine of n2 is down and being reopened.", "Wait; if this persists");
         check_one(OutOfReach, "n2 is unreachable; all keys keep their quorum.", "Start n2 again");
         check_one(Stopping, "n2 is stopping.", "Start it again after it has stopped");
     }

@@ -72,7 +72,7 @@ fn a_bad_file_is_refused_with_its_line_and_a_remedy() {
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nquorum = \"loose\"\n", 4, "sloppy"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl = \"soon\"\n", 4, "12h"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl-max = \"0s\"\n", 4, "greater than 0"),
-        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl = \"2d\"\nttl-max = \"1d\"\n", 4, "longer than ttl-max"),
+        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl = \"2d\"\nttl-max = \"1d\"\n", 4, "longer than `ttl-max`"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\n[[keyspace]]\nname = \"a\"\n", 5, "declared twice"),
     ];
     let directory = TempDir::new().expect("a temporary directory");

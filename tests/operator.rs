@@ -130,7 +130,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     let accepted = json_of(&rondo(&[&accept[..], &["--yes", "--json", "--vnode", "7"]].concat()));
     assert_eq!(accepted, json!({ "accepted": [7], "served": 1, "still_filled": 0 }));
     let again = rondo(&[&accept[..], &["--yes", "--vnode", "7"]].concat());
-    assert!(text(&again.stderr).contains("nothing is missing in virtual node 7"), "{again:?}");
+    assert!(text(&again.stderr).contains("no data is missing in virtual node 7"), "{again:?}");
     let accepted = json_of(&rondo(&[&accept[..], &["--yes", "--json"]].concat()));
     assert_eq!(accepted["served"], VNODES - 1);
     let in_sync = Some((200, "in sync; unreachable: n2\n".to_owned()));

@@ -71,7 +71,7 @@ fn each_row_is_stored_or_set_aside_and_the_last_duplicate_wins() {
     std::fs::write(cluster.directory.path().join("rows.csv"), rows).expect("written");
     shell.expect("rondo import rows.csv --dry-run", 2, "5,003 of 5,005 records would be stored");
     assert_eq!(shell.run("rondo keys default; ls rows.*"), "rows.csv\n");
-    let summary = shell.expect("rondo import rows.csv --prefix p: --json", 2, "rondo: line 5003: it has 1 of");
+    let summary = shell.expect("rondo import rows.csv --prefix p: --json", 2, "rondo: line 5003: the row has 1 of");
     let counts = ["read", "stored", "duplicates", "rejected"].map(|count| records_of(&summary)[0][count].clone());
     assert_eq!(counts, [5005, 5003, 3, 2]);
     assert_eq!(shell.run("rondo get p:k7; rondo get p:k8; rondo get p:k9"), "lastla\"st009");
@@ -132,7 +132,12 @@ fn strings_and_hashes_move_from_a_redis_and_back_with_their_expiry() {
     shell.expect("rondo import --from SERVER", 3, "rondo keyspace create db0 --policy register");
     let said =
         shell.expect("rondo keyspace create db0 --policy register && rondo import --from SERVER", 2, "2,503 of 2,506");
-    for words in ["key queue: it is a list", "key huge: it has more than", "key long: it has more", "keys in db3"] {
+    for words in [
+        "key queue: the Redis key holds a list",
+        "key huge: the value has more than",
+        "key long: the value has more",
+        "keys in db3",
+    ] {
         assert!(said.contains(words), "{said}");
     }
     shell.expect("rondo export db0 --to SERVER/1", 0, "2,503 keys");

@@ -27,7 +27,7 @@ pub(crate) struct AdminSocket {
 /// The reason why the admin socket could not be opened.
 #[derive(Debug, thiserror::Error)]
 enum SocketError {
-    #[error("another process is listening on it: is this node already running?")]
+    #[error("another process is listening on the admin socket: is this node already running?")]
     InUse,
     #[error("a file of this name exists and is not a socket: remove it")]
     OtherFile,

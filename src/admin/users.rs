@@ -120,7 +120,7 @@ fn clients_without_login(status: &NodeStatus) -> Value {
 fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Refusal> {
     let mut access = topology.access.clone();
     let unknown = |name: &str| {
-        refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; rondo user list lists all users"))
+        refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; `rondo user list` lists all users"))
     };
     let answer = match order {
         UserOrder::Create(order) => {

@@ -77,7 +77,8 @@ impl Incoming {
                     return Err(too_large(bytes_max));
                 }
                 let Some(data) = self.next_data().await else { return Ok(Received { bytes, counted }) };
-                let data = data.map_err(|_| Problem::bad_request("the body ended too early, or is not valid HTTP"))?;
+                let data =
+                    data.map_err(|_| Problem::bad_request("the request body ended too early, or is not valid HTTP"))?;
                 let needed = bytes.len() + data.len();
                 if bytes_max < needed {
                     return Err(too_large(bytes_max));
@@ -145,5 +146,9 @@ impl Incoming {
 }
 
 fn too_large(bytes_max: usize) -> Problem {
-    Problem::bad(StatusCode::PAYLOAD_TOO_LARGE, "too_large", format!("the body has more than {bytes_max} bytes"))
+    Problem::bad(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        "too_large",
+        format!("the request body has more than {bytes_max} bytes"),
+    )
 }

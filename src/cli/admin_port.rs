@@ -186,7 +186,7 @@ fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
         match greet(node, &login) {
             Ok(Some(Ok(admin))) => return Ok(AdminAddress::on(parts_of(node).0, admin, false)),
             Ok(Some(Err(reason))) => reasons.push(format!("{node}: {reason}")),
-            Ok(None) => silent.push((node, "it does not report its admin port".to_owned())),
+            Ok(None) => silent.push((node, "the node does not report its admin port".to_owned())),
             Err(error) => silent.push((node, error.to_string())),
         }
     }
@@ -227,7 +227,7 @@ fn reachable(
         ip if ip.is_unspecified() => Ok(SocketAddr::new(peer.ip(), admin.port())),
         ip if ip.is_loopback() && !is_here => Err(format!(
             "its admin port {admin} is only reachable from its own machine: run the command there, or set \
-             admin-listen"
+             `admin-listen`"
         )),
         _ => Ok(admin),
     })

@@ -67,7 +67,7 @@ pub(super) fn ca(CaArguments { add, retire, renew, out, target }: &CaArguments) 
 fn replace(path: &Path, content: &str) -> io::Result<()> {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     if path.exists() && !path.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
+        return Err(io::Error::other("the path is not a regular file"));
     }
     let new = path.with_added_extension(format!("new-{}", std::process::id()));
     let mut file = File::create_new(&new)?;

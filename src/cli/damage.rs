@@ -162,7 +162,7 @@ fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) ->
 /// Asks for confirmation on the terminal.
 fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
-        let what = "pass --yes to accept these losses; rondo damage list shows them";
+        let what = "pass --yes to accept these losses; `rondo damage list` shows them";
         return Err(Failure::new(Exit::BadInput, what));
     }
     let mut out = std::io::stderr().lock();

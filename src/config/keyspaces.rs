@@ -24,7 +24,7 @@ pub(super) fn resolve_keyspaces(said: &[KeyspaceKeys], problems: &mut Problems) 
         let keyspace = resolve_one(keys, &place, problems);
         if keyspaces.iter().any(|known| known.name == keyspace.name) {
             let what = format!("the keyspace {:?} is declared twice", keyspace.name);
-            problems.add(&format!("{place}.name"), what, "keep one of the two, or rename one");
+            problems.add(&format!("{place}.name"), what, "remove or rename one of the two keyspaces");
             continue;
         }
         keyspaces.push(keyspace);
@@ -94,8 +94,8 @@ fn resolve_one(keys: &KeyspaceKeys, place: &str, problems: &mut Problems) -> Key
     keyspace.ttl = time("ttl", &keys.ttl);
     keyspace.ttl_max = time("ttl-max", &keys.ttl_max);
     if keyspace.lifetime(keyspace.ttl).is_err() {
-        let what = "ttl is longer than ttl-max".to_owned();
-        problems.add(&format!("{place}.ttl"), what, "choose a shorter ttl, or a longer ttl-max");
+        let what = "`ttl` is longer than `ttl-max`".to_owned();
+        problems.add(&format!("{place}.ttl"), what, "choose a shorter `ttl`, or a longer `ttl-max`");
     }
     keyspace
 }
@@ -109,7 +109,7 @@ fn resolve_level(what: &str, said: &Value, replicas: u8) -> Result<Level, Compla
     match level {
         Some(Level::Count(count)) if count > replicas => Err((
             format!("{what} requires {count} replicas, but the keyspace has {replicas}"),
-            format!("choose 1 to {replicas}, or raise replicas"),
+            format!("choose 1 to {replicas}, or raise `replicas`"),
         )),
         Some(level) => Ok(level),
         None => {

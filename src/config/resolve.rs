@@ -105,7 +105,7 @@ pub(crate) fn resolve(
         filter_bytes: 0,
         store_cache_bytes: mib(keys.store_cache_mib),
         engine: keys.engine.parse().unwrap_or_else(|error: UnknownEngine| {
-            problems.add("engine", error, "omit it for sled, or choose lsm");
+            problems.add("engine", error, "omit `engine` to use sled, or set it to \"lsm\"");
             Engine::default()
         }),
         disk_free_min_bytes: mib(keys.disk_free_min_mib) as u64,
@@ -167,7 +167,7 @@ fn resolve_redis_rules(keys: &Keys, problems: &mut Problems) -> RedisRules {
     let said = keys.redis_multi.as_str();
     if !["in-order", "one-key"].contains(&said) {
         let remedy = "choose in-order, or one-key to refuse transactions that are not atomic";
-        problems.add("redis-multi", format!("invalid redis-multi value {said:?}"), remedy);
+        problems.add("redis-multi", format!("invalid `redis-multi` value {said:?}"), remedy);
     }
     RedisRules { may_flush: keys.redis_flush, has_atomic_multi: said == "one-key", is_cluster: keys.redis_cluster }
 }
@@ -199,14 +199,18 @@ fn resolve_certificate(keys: &Keys, problems: &mut Problems) -> Arc<ServerCertif
                 problems.add(
                     "tls-cert",
                     error,
-                    "set tls-cert to a certificate with its chain, and tls-key to its private key",
+                    "set `tls-cert` to a certificate with its chain, and `tls-key` to its private key",
                 );
             }
         }
         (None, None) => {}
         (named, _) => {
             let (key, other) = if named.is_some() { ("tls-cert", "tls-key") } else { ("tls-key", "tls-cert") };
-            problems.add(key, format!("{key} is set, and {other} is not"), "set both, or neither");
+            problems.add(
+                key,
+                format!("{key} is set, and {other} is not"),
+                "set both `tls-cert` and `tls-key`, or neither",
+            );
         }
     }
     Arc::new(certificate)
@@ -312,7 +316,7 @@ fn check_join(keys: &Keys, problems: &mut Problems) {
     }
     if JOIN_MAX < keys.join.len() {
         let what = format!("`join` lists too many nodes ({})", keys.join.len());
-        problems.add("join", what, format!("list at most {JOIN_MAX}: one reachable node is enough"));
+        problems.add("join", what, format!("list at most {JOIN_MAX} addresses: one reachable node is enough"));
     }
 }
 
@@ -360,7 +364,11 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
         let what = format!("memory-mib is {allowed}, but the node may use {bound} (for {} shards)", node.shards);
-        problems.add("memory-mib", what, "raise it, or lower shards or the other settings that end in -mib");
+        problems.add(
+            "memory-mib",
+            what,
+            "raise `memory-mib`, or lower `shards` or the other settings that end in -mib",
+        );
     }
     let Some(memory) = memory.filter(|memory| *memory < MemoryBound::required(node)) else { return };
     let (has, shards) = (memory >> 20, node.shards);
@@ -378,8 +386,8 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     problems.add(
         largest,
         what,
-        "lower cache-mib, store-cache-mib, memtable-mib, filter-mib (each is per shard), memory-mib or shards, or add \
-         memory",
+        "lower `cache-mib`, `store-cache-mib`, `memtable-mib`, `filter-mib` (each is per shard), `memory-mib` or \
+         `shards`, or add memory",
     );
 }
 

@@ -23,8 +23,8 @@ impl Child {
         let failed = |what: &'static str| {
             move |error: io::Error| Failure::new(Exit::Failed, format!("cannot {what} {}: {error}", node.name))
         };
-        let log = File::options().create(true).append(true).open(&node.log).map_err(failed("open the log of"))?;
-        let also = log.try_clone().map_err(failed("share the log of"))?;
+        let log = File::options().create(true).append(true).open(&node.log).map_err(failed("open the log file of"))?;
+        let also = log.try_clone().map_err(failed("redirect the output to the log file of"))?;
         let process = Command::new(&node.program)
             .arg("serve")
             .arg("--config")

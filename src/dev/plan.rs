@@ -285,7 +285,7 @@ fn is_locked(data: &Path) -> bool {
 
 /// The failure for an address that another process uses.
 pub(super) fn taken(address: SocketAddr) -> Failure {
-    let remedy = "stop it, or choose another --base-port and --data";
+    let remedy = "stop that process, or choose another --base-port and --data";
     let message = format!("{address} is in use by another process, perhaps another `rondo dev`: {remedy}");
     Failure::new(Exit::BadInput, message)
 }

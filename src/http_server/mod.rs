@@ -63,7 +63,7 @@ impl OwnNames {
         // state-changing requests, so refuse those.
         let changes_something = !request.method.is_safe();
         if changes_something && request.headers.contains_key(header::ORIGIN) || is_of_another_page(&request.headers) {
-            return Err((StatusCode::FORBIDDEN, "requests from web pages are refused here"));
+            return Err((StatusCode::FORBIDDEN, "requests from web pages are not accepted on this port"));
         }
         Ok(())
     }

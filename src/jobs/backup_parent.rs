@@ -39,7 +39,10 @@ impl NextBackup<'_> {
             // Do not choose a version 0.1.0 backup automatically, because it omits some keys. The operator may still
             // name it as the parent, since an incremental backup adds those keys.
             Ok(parent) if !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys) => {
-                return full("it was made by version 0.1.0, which omits the keys that a new disk or member received");
+                return full(
+                    "the parent backup was made by version 0.1.0, which omits the keys that a new disk or member \
+                     received",
+                );
             }
             Ok(_) => {}
         }

@@ -84,7 +84,7 @@ impl CallKind {
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),
             CallKind::Keys => {
                 let report = jobs.lifecycle.with_node(KeyReport::of).map(|report| json!(report));
-                report.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, "it is stopping".to_owned()))
+                report.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, "the node is stopping".to_owned()))
             }
         }
     }
@@ -114,7 +114,7 @@ pub(crate) fn ask(
 
 fn read(CallAnswer { status, body }: CallAnswer) -> Result<Value, CallError> {
     let answer: Value = serde_json::from_slice(&body)
-        .map_err(|error| CallError::Refused(format!("it returned {status} with invalid JSON: {error}")))?;
+        .map_err(|error| CallError::Refused(format!("the node returned {status} with invalid JSON: {error}")))?;
     match status {
         200..=299 => Ok(answer),
         _ => Err(CallError::Refused(answer["error"].as_str().unwrap_or("no reason was given").to_owned())),

@@ -143,9 +143,9 @@ impl Running {
         self.shown.bytes.store(progress["bytes"].as_u64().unwrap_or_default(), Ordering::Relaxed);
         match job["state"].as_str() {
             // A failing disk or a hanging mount must not hold up the backups of the other members.
-            Some("running") if BACKUP_STALL_MAX < self.progress.1.elapsed() => {
-                Some(Err(CallError::Refused(format!("its backup has made no progress for {BACKUP_STALL_MAX:?}"))))
-            }
+            Some("running") if BACKUP_STALL_MAX < self.progress.1.elapsed() => Some(Err(CallError::Refused(format!(
+                "the node's backup has made no progress for {BACKUP_STALL_MAX:?}"
+            )))),
             Some("running") => None,
             Some("done" | "damaged") => Some(Ok(job["result"].clone())),
             _ => Some(Err(CallError::Refused(job["message"].as_str().unwrap_or_default().to_owned()))),

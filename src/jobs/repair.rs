@@ -44,7 +44,7 @@ fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> 
         }
     };
     if copies.or(view.copies().map(Copies::most).max()).is_none_or(|copies| copies.min(view.ring.copies_max()) == 1) {
-        return Err(NotBegun::Bad("there is nothing to compare: each key has one replica".to_owned()));
+        return Err(NotBegun::Bad("repair has nothing to compare: each key has one replica".to_owned()));
     }
     let Some(name) = other else { return Ok(RepairCommand::Compare { copies, source: None }) };
     if *name == status.name {

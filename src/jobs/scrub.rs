@@ -34,7 +34,7 @@ pub(super) struct Plan {
 pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, NotBegun> {
     let share = order.share_percent.unwrap_or(SCRUB_SHARE_PERCENT);
     if !(1..=100).contains(&share) {
-        return Err(NotBegun::Bad(format!("invalid share of {share} percent; use 1 to 100")));
+        return Err(NotBegun::Bad(format!("a scrub cannot use {share} percent of the storage time; use 1 to 100")));
     }
     let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned(), node.keyring().clone()));
     let (shards, data, keyring) = seen.ok_or(NotBegun::NotServing)?;
@@ -90,7 +90,9 @@ fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
     let (state, message) = match (job.is_cancelled(), found.cut_short, first) {
         (true, _, _) => (JobState::Cancelled, "it was cancelled; damage found so far is counted".to_owned()),
         (false, Some(why), _) => (JobState::Failed, why),
-        (false, None, _) if ended < plan.shards => (JobState::Failed, "a shard stopped during its scrub".to_owned()),
+        (false, None, _) if ended < plan.shards => {
+            (JobState::Failed, "the scrub is incomplete: a shard stopped while it was being checked".to_owned())
+        }
         (false, None, Some(first)) => (JobState::Damaged, format!("{} damaged places: {first}", found.damaged)),
         (false, None, None) => (JobState::Done, String::new()),
     };

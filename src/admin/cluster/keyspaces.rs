@@ -79,7 +79,9 @@ pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Re
     set(&mut keyspace.policy, "the policy", &order.policy, policy)?;
     set(&mut keyspace.read, "read", &order.read, str::parse)?;
     set(&mut keyspace.write, "write", &order.write, str::parse)?;
-    set(&mut keyspace.quorum, "the quorum", &order.quorum, |said| parse_quorum(said).ok_or("choose strict or sloppy"))?;
+    set(&mut keyspace.quorum, "the quorum", &order.quorum, |said| {
+        parse_quorum(said).ok_or("choose `strict` or `sloppy`")
+    })?;
     set(&mut keyspace.ttl, "the time to live", &order.ttl, parse_lifetime)?;
     set(&mut keyspace.ttl_max, "the maximum time to live", &order.ttl_max, parse_lifetime)?;
     let says_otherwise = order.read.as_deref().is_some_and(|said| !["quorum", "one"].contains(&said))

@@ -121,7 +121,7 @@ fn condition_of(
         Some(Holds::Value(value)) => (Some(Condition::Value(value)), seen),
         Some(Holds::Nothing(false)) | None => {
             return Err(Problem::bad_request(
-                "only_if is empty: set its field `nothing` to true, or set a context or a value",
+                "`only_if` is empty: set its field `nothing` to true, or set a context or a value",
             ));
         }
     })

@@ -43,12 +43,16 @@ fn decode(message: Bytes) -> Result<(String, Followed), Problem> {
     let WatchRequest { keyspace, keys, prefix, cursor, from_now, part, parts } = framing::decode(&message)?;
     let slice = u16::try_from(part).ok().zip(u16::try_from(parts.max(1)).ok()).filter(|(part, parts)| part < parts);
     let (part, parts) =
-        slice.ok_or_else(|| Problem::bad_request("part must be less than parts, and parts at most 65535"))?;
+        slice.ok_or_else(|| Problem::bad_request("`part` must be less than `parts`, and `parts` at most 65535"))?;
     let wanted = FeedWanted::new().prefix(prefix).part(part, parts).from_now(from_now).cursor(parse_cursor(&cursor)?);
     let followed = match keys.is_empty() {
         true => Followed::Feed(wanted),
         false if wanted == FeedWanted::new() => Followed::Keys(keys),
-        false => return Err(Problem::bad_request("keys cannot be combined with prefix, cursor, from_now or parts")),
+        false => {
+            return Err(Problem::bad_request(
+                "`keys` cannot be combined with `prefix`, `cursor`, `from_now` or `parts`",
+            ));
+        }
     };
     Ok((keyspace_of(keyspace)?, followed))
 }

@@ -51,16 +51,16 @@ impl Parameters {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let wrong = |remedy: &str| Problem::bad_request(format!("the parameter {name:?}: {remedy}"));
             if seen.contains(&name) {
-                return Err(wrong("specify it only once"));
+                return Err(wrong("this parameter may appear only once"));
             }
             let value = percent_decode(value).and_then(|value| String::from_utf8(value).ok());
-            let value = value.ok_or_else(|| wrong("its value is not valid text"))?;
+            let value = value.ok_or_else(|| wrong("the value is not valid percent-encoded UTF-8"))?;
             match name {
                 "r" => parameters.read = Some(value.parse().map_err(wrong)?),
                 "w" => parameters.write = Some(value.parse().map_err(wrong)?),
                 "quorum" if value == "strict" => parameters.quorum = QuorumKind::Strict,
                 "quorum" if value == "sloppy" => parameters.quorum = QuorumKind::Sloppy,
-                "quorum" => return Err(wrong("choose strict or sloppy")),
+                "quorum" => return Err(wrong("choose `strict` or `sloppy`")),
                 "timeout_ms" => {
                     let bounds = 1..=REQUEST_TIMEOUT_MAX.as_millis() as u64;
                     let millis = value.parse().ok().filter(|millis| bounds.contains(millis));
@@ -72,7 +72,9 @@ impl Parameters {
                 }
                 "ttl_ms" => {
                     let millis = value.parse().ok().filter(|millis| *millis != 0);
-                    parameters.ttl = Some(Duration::from_millis(millis.ok_or_else(|| wrong("choose 1 or more"))?));
+                    parameters.ttl = Some(Duration::from_millis(
+                        millis.ok_or_else(|| wrong("the value must be a whole number of milliseconds, 1 or more"))?,
+                    ));
                 }
                 _ => return Err(wrong("unknown parameter")),
             }

@@ -52,13 +52,13 @@ pub(in crate::api) async fn serve(
     let parameters = Parameters::parse(head.uri.query())?;
     match head.method {
         Method::GET | Method::HEAD if parameters.write.is_some() => {
-            Err(Problem::bad_request("w is only valid for writes; use r for reads"))
+            Err(Problem::bad_request("`w` is only valid for writes; use `r` for reads"))
         }
         Method::GET | Method::HEAD | Method::DELETE if parameters.ttl.is_some() => {
             Err(Problem::bad_request("a TTL is only valid for writes"))
         }
         Method::PUT | Method::DELETE | Method::POST if parameters.wait.is_some() => {
-            Err(Problem::bad_request("wait_ms is only valid for reads"))
+            Err(Problem::bad_request("`wait_ms` is only valid for reads"))
         }
         Method::GET | Method::HEAD => {
             if let Some(wait) = parameters.wait {
@@ -69,7 +69,7 @@ pub(in crate::api) async fn serve(
             found.map_err(|problem| rest.explain(problem, head, Right::Read(&keyspace)))
         }
         Method::PUT | Method::DELETE | Method::POST if parameters.read.is_some() => {
-            Err(Problem::bad_request("r is only valid for reads; use w for writes"))
+            Err(Problem::bad_request("`r` is only valid for reads; use `w` for writes"))
         }
         Method::PUT | Method::DELETE | Method::POST => {
             let written = write(rest, head, body, (&keyspace, &key), &parameters).await;

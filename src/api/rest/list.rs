@@ -18,11 +18,11 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     let (wanted, others) = parse(head.uri.query().unwrap_or_default())?;
     let parameters = Parameters::parse(Some(&others))?;
     if parameters.write.is_some() || parameters.ttl.is_some() {
-        return Err(Problem::bad_request("w and ttl_ms are only valid for writes"));
+        return Err(Problem::bad_request("`w` and `ttl_ms` are only valid for writes"));
     }
     if parameters.wait.is_some() {
         return Err(Problem::bad_request(
-            "wait_ms is only valid for one key; use /v1/watch/KEYSPACE to watch a prefix",
+            "`wait_ms` is only valid for one key; use /v1/watch/KEYSPACE to watch a prefix",
         ));
     }
     let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
@@ -49,7 +49,7 @@ fn parse(query: &str) -> Result<(KeysWanted, String), Problem> {
             continue;
         }
         if seen.contains(&name) {
-            return Err(wrong("specify it only once"));
+            return Err(wrong("this parameter may appear only once"));
         }
         seen.push(name);
         wanted = match name {

@@ -88,7 +88,7 @@ fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
                 keys.push(Bytes::from(value));
                 continue;
             }
-            _ if seen.contains(&name) => return Err(wrong("specify it only once")),
+            _ if seen.contains(&name) => return Err(wrong("this parameter may appear only once")),
             "prefix" => wanted.prefix(&value),
             "cursor" => wanted.cursor(parse_cursor(&text())?),
             "from" if value == b"now" => wanted.from_now(true),
@@ -100,7 +100,9 @@ fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
     }
     match (keys.is_empty(), seen.first()) {
         (false, None) => return Ok(Followed::Keys(keys)),
-        (false, Some(name)) => return Err(Problem::bad_request(format!("key and {name} cannot be combined"))),
+        (false, Some(name)) => {
+            return Err(Problem::bad_request(format!("the parameters `key` and `{name}` cannot be combined")));
+        }
         (true, _) => {}
     }
     let resumed = headers.get("last-event-id").map(|id| parse_cursor(&String::from_utf8_lossy(id.as_bytes())));

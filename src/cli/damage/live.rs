@@ -77,7 +77,10 @@ fn describe(out: &mut dyn Write, admin: &AdminAddress, damage: &Value) -> io::Re
     match damage.number("wounds") {
         0 if waiting.is_empty() => writeln!(out, "nothing is missing"),
         0 => Ok(()),
-        wounds => writeln!(out, "{wounds} wounds are recorded; rondo damage list --data DIR shows what was lost"),
+        wounds => writeln!(
+            out,
+            "{wounds} wounds (damaged key ranges) are recorded; `rondo damage list --data DIR` shows what was lost"
+        ),
     }
 }
 

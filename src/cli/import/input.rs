@@ -186,7 +186,7 @@ fn parse_delimiter(typed: &str) -> Result<u8, String> {
     match typed.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
-        _ => Err("expected one ASCII character, or tab".to_owned()),
+        _ => Err("expected one ASCII character, or the word `tab`".to_owned()),
     }
 }
 

@@ -53,7 +53,7 @@ fn check_first(row: &[u8], flags: &FileFlags) -> Result<(), String> {
             Err("expected one object per line, or an array of objects; `jq -c` converts other JSON".to_owned())
         }
         Err(_) if row.contains(&b'\r') => {
-            Err("its lines end with CR alone; convert them with tr '\\r' '\\n'".to_owned())
+            Err("the input's lines end with CR alone; convert them with tr '\\r' '\\n'".to_owned())
         }
         Ok(fields) if flags.key.is_none() && !fields.contains_key("key") && !fields.contains_key("key_base64") => {
             Err(format!("specify the key field with --key; the fields are {}", names_of(&fields)))
@@ -83,7 +83,7 @@ fn select(object: &str, key: &str, value: Option<&str>) -> Result<Record, String
     let fields: BTreeMap<String, &RawValue> = serde_json::from_str(object).map_err(|error| without_position(&error))?;
     let field = |name: &str| {
         let json = fields.get(name).map(|json| json.get());
-        json.ok_or_else(|| format!("it has no field {name:?}; its fields are {}", names_of(&fields)))
+        json.ok_or_else(|| format!("the object has no field {name:?}; its fields are {}", names_of(&fields)))
     };
     let is_key = |json: &&str| *json != "\"\"" && json.starts_with(|first| matches!(first, '"' | '-' | '0'..='9'));
     let key =
@@ -120,7 +120,9 @@ struct Counted<'a> {
 impl Read for Counted<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if IMPORT_ROW_BYTES_MAX < self.row_bytes.get() {
-            return Err(io::Error::other(format!("an element has more than {IMPORT_ROW_BYTES_MAX} bytes")));
+            return Err(io::Error::other(format!(
+                "an element of the JSON array has more than {IMPORT_ROW_BYTES_MAX} bytes"
+            )));
         }
         let count = self.text.read(buffer)?;
         self.line.update(|line| line + lines_in(&buffer[..count]));
@@ -165,7 +167,7 @@ impl<'de> Visitor<'de> for Elements<'_> {
 
 fn explain_encoding<E: serde::de::Error>(error: E) -> E {
     match error.to_string().contains("invalid unicode") {
-        true => E::custom("it is not UTF-8; specify the encoding, such as --encoding windows-1252"),
+        true => E::custom("the text is not UTF-8; specify the encoding, such as --encoding windows-1252"),
         false => error,
     }
 }
@@ -192,7 +194,7 @@ mod tests {
     fn bad_rows_are_named_by_their_first_line() {
         let items = read("[{\"id\":1},\n{\n\"id\":null},\n{\"ID\":2},\n[]]", "--key id").expect("it is JSON");
         let expected =
-            ["1={", "2: \"id\" must be", "4: it has no field \"id\"; its fields are [\"ID\"]", "5: expected"];
+            ["1={", "2: \"id\" must be", "4: the object has no field \"id\"; its fields are [\"ID\"]", "5: expected"];
         assert!(
             items.len() == 4 && items.iter().zip(expected).all(|(item, start)| item.starts_with(start)),
             "{items:?}"

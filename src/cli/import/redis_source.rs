@@ -73,7 +73,7 @@ fn read_keys(server: &mut RedisServer, keys: Vec<Bytes>, has_field_ttls: bool, s
             // The key has expired or been deleted since the scan. Pass it to `fetch`, so that it counts as expired.
             [Value::SimpleString(kind), ..] if kind == "none" => Ok((false, 0)),
             [Value::SimpleString(kind), ..] if kind != "string" && kind != "hash" => {
-                Err(format!("it is a {kind}; rondo stores only strings and hashes"))
+                Err(format!("the Redis key holds a {kind}; rondo stores only strings and hashes"))
             }
             _ => Err(first_error(replies)),
         };
@@ -156,14 +156,14 @@ fn encode(
         let (ttls,): (Vec<i64>,) =
             server.query(pipe().cmd("HPTTL").arg(key).arg("FIELDS").arg(names.len()).arg(names))?;
         if ttls.iter().any(|ttl| 0 <= *ttl) {
-            return Ok(Err("it has fields with a TTL; rondo supports TTLs only on whole keys".to_owned()));
+            return Ok(Err("the hash has fields with a TTL; rondo supports TTLs only on whole keys".to_owned()));
         }
     }
     Ok(value_of_hash(&fields).ok_or_else(too_large))
 }
 
 fn too_large() -> String {
-    format!("it has more than {VALUE_BYTES_MAX} bytes, the limit for a value")
+    format!("the value has more than {VALUE_BYTES_MAX} bytes, the limit for a value")
 }
 
 fn first_error(replies: &[Value]) -> String {

@@ -136,17 +136,17 @@ impl Layout {
         let columns = self.names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         let is_unnamed = |index: usize| columns <= index || self.value.is_none() && self.names[index].is_empty();
         if cells.len() < columns {
-            return Err(format!("it has {} of the header's {columns} columns", cells.len()));
+            return Err(format!("the row has {} of the header's {columns} columns", cells.len()));
         }
         if let Some(index) = (0..cells.len()).find(|index| is_unnamed(*index) && !cells[*index].trim().is_empty()) {
             return Err(format!("column {} has no name in the header; is a delimiter not quoted?", index + 1));
         }
         let is_name = |(cell, name): (&&str, &String)| cell.trim_start_matches('\u{feff}').trim() == name;
         if !flags.no_header && cells.iter().zip(&self.names).all(is_name) {
-            return Err("it repeats the header".to_owned());
+            return Err("the row repeats the header".to_owned());
         }
         if cells[self.key].trim().is_empty() {
-            return Err(format!("its key, column {:?}, is empty", self.names[self.key]));
+            return Err(format!("the row's key, column {:?}, is empty", self.names[self.key]));
         }
         let value = self.value.map_or_else(|| self.object_of(&cells), |value| cells[value].as_bytes().to_vec());
         Ok(Record::new(cells[self.key].to_owned(), value))
@@ -274,10 +274,10 @@ mod tests {
         let items = read(table, "").expect("it has a header");
         let expected = [
             "a=1\r\n2",
-            "5: it has 1 of",
+            "5: the row has 1 of",
             "6: column 3 has no name",
-            "7: its key",
-            "8: it repeats",
+            "7: the row's key",
+            "8: the row repeats",
             "9: a quoted cell has text after its closing quote, which affects 2 lines",
             "f=6",
             "12: a quoted cell is not closed",
