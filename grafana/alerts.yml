@@ -1,12 +1,12 @@
-# When to wake somebody (severity: page), and when a look within the day will do (severity: ticket). What to do then stands in
-# docs/operations.md under the heading that `runbook` names. alerts.test.yml shows when each fires and when not.
+# Alerts with `severity: page` need immediate attention; those with `severity: ticket` can wait up to a day. `runbook`
+# names the section of docs/operations.md that explains what to do. alerts.test.yml tests when each alert fires.
 #
-# They hold for any name of the job and for scrapes up to a minute apart, as a Prometheus in Kubernetes has them. Clusters are told apart by the
-# labels job and, where there is one, namespace.
+# The rules work with any job name and with scrape intervals of up to a minute, as is common in Kubernetes. The labels
+# `job` and, if present, `namespace` identify a cluster.
 
 groups:
-  # The budget: of 10,000 requests one may fail, and of 100 one may take longer than 10 ms. `burn` says how many times faster than
-  # that it is spent: at 1 it lasts for exactly the 30 days that it is meant for, at 14.4 for two.
+  # Error budget: one request in 10,000 may fail, and one in 100 may take longer than 10 ms. `burn` is the burn rate: at
+  # 1 the budget lasts exactly 30 days, at 14.4 two days.
   - name: rondo budget
     rules:
       - record: rondo:requests:rate3m
@@ -36,7 +36,7 @@ groups:
 
   - name: rondo
     rules:
-      # The long window says that it matters, the short one that it has not ended yet.
+      # The long window shows that the burn is significant, and the short one that it is still going on.
       - alert: RondoBudgetBurnsFast
         expr: >-
           (rondo:budget_burn:1h > 14.4 and rondo:budget_burn:5m > 14.4)
@@ -74,8 +74,8 @@ groups:
           description: "{{ $value | humanize }} requests failed in the last five minutes."
           runbook: docs/operations.md#no-quorum
 
-      # A target is a node if the job says so, or if it was one within the last day. A node that is no target any more, as a pod without a
-      # machine, is missed by the others.
+      # A target counts as a node if its job name indicates it, or if it was a node within the last day. A node that is
+      # not a scrape target, such as an unscheduled pod, is detected through the metrics of its peers.
       - alert: RondoNodeDown
         expr: >-
           up{job=~"rondo.*"} == 0
@@ -182,7 +182,7 @@ groups:
           description: "Two scheduled backups in a row failed or were incomplete. rondo backup schedule shows why."
           runbook: docs/operations.md#backups-are-overdue
 
-      # What has no alert of its own. Troubles of later versions are among them.
+      # Catch-all for problems without an alert of their own, including those that later versions add.
       - alert: RondoTrouble
         expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|shard-silent|stopping"} == 1
         for: 10m
