@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 /// Folders without sources.
 const SKIPPED: [&str; 3] = ["target", "generated", "rondo-dev"];
+/// File name endings of the files that are checked as prose, line by line.
+const PROSE: [&str; 6] = [".md", ".toml", ".yml", ".txt", ".proto", "openapi.json"];
 /// These files quote what they forbid.
 const QUOTING: [&str; 2] = ["CONTRIBUTING.md", "xtask/src/style.rs"];
 
@@ -18,7 +20,7 @@ pub fn check() -> Result<(), String> {
         }
         let text = fs::read_to_string(&path).map_err(|error| format!("{name}: {error}"))?;
         for (line, number) in text.lines().zip(1..) {
-            let problem = if name.ends_with(".md") { in_prose(line) } else { in_code(line) };
+            let problem = if is_prose(&name) { in_prose(line) } else { in_code(line) };
             problems.extend(problem.map(|problem| format!("{name}:{number}: {problem}")));
         }
         problems.extend(test_without_module(&path).map(|problem| format!("{name}: {problem}")));
@@ -26,12 +28,16 @@ pub fn check() -> Result<(), String> {
     if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }
 
-/// The Rust and Markdown files below a directory.
+fn is_prose(name: &str) -> bool {
+    PROSE.iter().any(|ending| name.ends_with(ending))
+}
+
+/// The Rust and prose files below a directory.
 fn sources(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.ends_with(".rs") || name.ends_with(".md") {
+        if name.ends_with(".rs") || is_prose(&name) {
             found.push(entry.path());
         } else if entry.file_type().is_ok_and(|kind| kind.is_dir())
             && !name.starts_with('.')
