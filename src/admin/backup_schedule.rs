@@ -26,8 +26,8 @@ pub(crate) enum ScheduleOrder {
         to: Location,
         every_seconds: u64,
         keep_seconds: u64,
-        /// The time of day at which one of the backups runs, in seconds since midnight UTC. The others follow at the
-        /// interval.
+        /// The time of day at which one of the backups runs, in seconds since midnight UTC. The other backups follow
+        /// every `every_seconds` seconds.
         #[serde(default)]
         at_seconds: u64,
         full_every_seconds: Option<u64>,
@@ -54,8 +54,8 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<Sched
     admin.ask_shards(move |node| set(node).map(Json)).await
 }
 
-/// Validates a request and returns its schedule. The times must be consistent, and the members must be able to write to
-/// the target.
+/// Validates a request to change the backup schedule. Returns the new schedule, or `None` to turn backups off. The
+/// intervals and the retention must be consistent, and the members must be able to write to the backup target.
 fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupSchedule>, Refusal> {
     let ScheduleOrder::Set { to, every_seconds, keep_seconds, at_seconds, full_every_seconds } = order else {
         return Ok(None);
@@ -77,8 +77,8 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
     Ok(Some(BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis }))
 }
 
-/// Checks that the members can write backups to `to`. All members must answer before the first schedule is set, because
-/// version 0.1.0 cannot read a topology that contains one.
+/// Checks that the cluster's members can write backups to `to`. If no schedule exists yet, every member must answer.
+/// This rules out members on version 0.1.0, which cannot read a topology that contains a schedule.
 fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
     // This node checks first, so that only one member initialises a new repository.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;

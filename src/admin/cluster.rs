@@ -52,8 +52,8 @@ pub(crate) enum ClusterOrder {
     },
     SetRack(RackOrder),
     Replace(ReplaceOrder),
-    /// Forces the cluster to continue without permanently lost members. Needed when they included a majority of the
-    /// keepers (the members that vote on the topology), or of the replicas of some keys.
+    /// Forces the cluster to continue without permanently lost members. This is needed after losing a majority of the
+    /// members that vote on the topology, or a majority of the replicas of some keys.
     Recover(RecoveryOrder),
     /// Reports whether the cluster needs another node. Changes nothing.
     Advise,
@@ -197,7 +197,8 @@ fn propose(node: &Node, topology: &Topology, change: Change, mut said: Value, co
 }
 
 /// Checks the effect of a topology change on availability, like [`judge`], but first gives recently started nodes time
-/// to connect. Until this node has reached the others, any change would appear harmless.
+/// to connect. The check compares against current availability, so any change would appear harmless while this node has
+/// not reached the others yet.
 fn judge_patiently(node: &Node, topology: &Topology, then: &Topology) -> Result<Availability, Refusal> {
     let began = Instant::now();
     loop {
@@ -219,7 +220,8 @@ fn place_of(topology: &Topology, name: &str) -> Result<usize, Refusal> {
     })
 }
 
-/// True if the peer runs on a different data directory than the topology records. It cannot vote yet in that case.
+/// True if the peer reports a different data directory than the one that the topology records for it. Such a peer
+/// cannot vote yet.
 fn has_other_disk(topology: &Topology, peer: &PeerStatus) -> bool {
     let known = topology.member(peer.node).map_or(0, |member| member.disk);
     peer.is_up && peer.said.is_some_and(|said| said.disk != 0 && said.disk != known)

@@ -59,7 +59,7 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
     Ok(Json(json!({ "accepted": accepted, "served": served, "still_filled": accepted.len() - served })))
 }
 
-/// The virtual nodes that have lost data on this node and are waiting for repair.
+/// The virtual nodes for which this node has lost data and is waiting for repair.
 struct Waiting {
     all: BTreeSet<VNode>,
     /// The virtual nodes whose repair is waiting for an unreachable node.

@@ -94,7 +94,8 @@ pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
     told.or_else(|| is_ahead.then(|| clock.to_owned()))
 }
 
-/// Warnings that do not make the node unready.
+/// Returns warnings for the health response about problems that leave the node ready, such as clock skew or unreachable
+/// replicas. `None` if there are none.
 fn remarks(status: &NodeStatus) -> Option<String> {
     let ahead = status.clock_ahead_millis;
     let side = if ahead < 0 { "behind" } else { "ahead of" };
@@ -157,7 +158,7 @@ fn own_troubles(status: &NodeStatus, missing: &MissingReplicas<'_>) -> Troubles 
     status.troubles.and(beside.collect())
 }
 
-/// The report of another member, from gossip. `None` if the member is unreachable.
+/// Builds the health report of another member from its gossip. Returns `None` if the member is unreachable.
 fn peer_report(peer: &PeerStatus, missing: &MissingReplicas<'_>) -> Option<MemberReport> {
     if missing.nodes.contains(&peer.name.as_str()) {
         return None;

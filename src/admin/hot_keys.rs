@@ -16,7 +16,8 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
     admin.ask_shards(hot_keys_json).await
 }
 
-/// The hot keys of all shards, hottest first. `share` is relative to all requests of the node.
+/// Lists the most requested keys of all shards as JSON, hottest first. Each key's `share` field is its fraction of all
+/// requests on this node.
 fn hot_keys_json(node: &Node) -> Result<Json<Value>, Refusal> {
     let shards = node.hottest_keys().ok_or_else(silent)?;
     let all: f64 = shards.iter().map(|hottest| hottest.requests_per_second).sum();
@@ -42,7 +43,7 @@ fn hot_keys_json(node: &Node) -> Result<Json<Value>, Refusal> {
     })))
 }
 
-/// Rounds to three decimals: the estimates are no more precise than that.
+/// Rounds to three decimals, because the estimates for hot keys are no more precise than that.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

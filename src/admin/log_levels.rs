@@ -1,4 +1,4 @@
-//! `/admin/log-levels`: shows and changes the levels of the log.
+//! `/admin/log-levels`: shows and changes the node's logging verbosity.
 
 use axum::Json;
 use axum::extract::State;
@@ -15,12 +15,12 @@ pub(super) struct Levels {
     levels: String,
 }
 
-/// `GET /admin/log-levels`.
+/// Handles `GET /admin/log-levels`: returns the node's current logging levels.
 pub(super) async fn show(State(admin): State<Admin>) -> Json<Levels> {
     Json(Levels { levels: admin.log_levels.in_force() })
 }
 
-/// `POST /admin/log-levels`.
+/// Handles `POST /admin/log-levels`: changes the node's logging levels.
 pub(super) async fn change(admin: State<Admin>, Order(order): Order<Levels>) -> Result<Json<Levels>, Refusal> {
     let refused = |why| refusal(StatusCode::BAD_REQUEST, format!("{why}: {}", logging::remedy()));
     admin.log_levels.change(&order.levels).map_err(refused)?;

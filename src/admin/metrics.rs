@@ -1,4 +1,4 @@
-//! `/metrics`, in the format that the `Accept` header prefers.
+//! Serves the node's metrics at `/metrics`, in the format that the request's `Accept` header prefers.
 
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -7,7 +7,7 @@ use axum::response::Response;
 use super::Admin;
 use crate::metrics::{Format, Scrape};
 
-/// `GET /metrics`.
+/// Handles `GET /metrics`: returns the node's metrics in the Prometheus or OpenMetrics text format.
 pub(super) async fn metrics(State(admin): State<Admin>, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let format = accept.map_or(Format::Text, wanted);

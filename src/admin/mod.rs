@@ -83,7 +83,8 @@ const LIMITS: ListenerLimits = ListenerLimits {
     window_bytes: ADMIN_WINDOW_BYTES,
 };
 
-/// Serves on `listeners` and on the admin socket, if there is one, until the process ends.
+/// Starts the admin HTTP server on the TCP `listeners`, and on the Unix socket if there is one. The server runs until
+/// the process ends.
 pub(crate) fn start(
     (listeners, socket): (Vec<TcpListener>, Option<UnixListener>),
     entrance: Arc<HttpEntrance>,
@@ -133,7 +134,7 @@ fn router(admin: Admin, guard: Guard) -> Router {
     router.with_state(admin)
 }
 
-/// All routes. [`rights`] lists the right that each one needs.
+/// Returns all routes of the admin port. [`rights`] lists the access right that each one requires.
 fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
     vec![
         ("/", get(async || page())),
@@ -192,7 +193,7 @@ async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> 
     Ok(admin.ask_shards(move |node| look_up(node, &keyspace, &key)).await)
 }
 
-/// Why a request is refused, as one line of text.
+/// The error response to a refused admin request: an HTTP status, and the reason as one line of text.
 pub(crate) type Refusal = (StatusCode, String);
 
 pub(crate) fn refusal(status: StatusCode, why: impl Display) -> Refusal {
@@ -259,7 +260,8 @@ impl Admin {
         }
     }
 
-    /// Calls `answer` with the running node. Answers 503 with the reason if there is none.
+    /// Calls `answer` with the running node to build the response. If the node is not running, responds with 503 and
+    /// the reason.
     fn ask_node<T: IntoResponse>(&self, answer: impl FnOnce(&Node) -> T) -> Response {
         self.lifecycle.look(|stage| match stage {
             LifecycleStage::Serving(node) => answer(node).into_response(),

@@ -28,7 +28,7 @@ pub(crate) struct Answering<'a> {
     own: NodeId,
     /// The unreachable nodes.
     pub(crate) absent: Vec<&'a PeerStatus>,
-    /// Virtual nodes in which this node lacks data.
+    /// The virtual nodes for which this node is missing data.
     wounded: BTreeSet<VNode>,
     /// Other nodes that have lost data in most of their virtual nodes.
     emptied: BTreeSet<NodeId>,
@@ -73,7 +73,7 @@ impl<'a> MissingReplicas<'a> {
         }
     }
 
-    /// Describes the missing replicas in words; `None` if there are none.
+    /// Returns a human-readable description of the unavailable replicas, or `None` if all are available.
     pub(super) fn said(&self) -> Option<String> {
         let nodes = (!self.nodes.is_empty()).then(|| format!("unreachable: {}", self.nodes.join(", ")));
         let vnodes = self.vnodes_below_quorum;

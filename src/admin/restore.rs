@@ -27,7 +27,8 @@ pub(crate) const RESTORE_USER: &str = "rondo-restore";
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RestoreOrder {
-    /// A part of the [`ClusterSettings`] in base64. It has secrets, so it stays out of the audit log.
+    /// One part of the backup's encoded [`ClusterSettings`], in base64. It contains secrets, so it is omitted from the
+    /// audit log.
     #[serde(skip_serializing)]
     settings: String,
     /// If true, the restore replaces existing keyspace settings and certificate authorities. It never replaces existing

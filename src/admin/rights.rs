@@ -1,4 +1,4 @@
-//! The right that each request to the admin port needs.
+//! Defines the access right that each request to the admin port requires.
 
 use axum::http::Method;
 use rondo_protocol::access::Action;
@@ -6,7 +6,7 @@ use rondo_protocol::access::Action;
 /// The right that the caller of a route needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Needed {
-    /// Nothing: the answer is public.
+    /// The route is public, and requires no access right.
     Nothing,
     /// A health probe, which needs no right. Callers without the right to monitor the cluster get only the HTTP status
     /// and a one-word body.
@@ -66,7 +66,7 @@ fn listed(method: &Method, route: Option<&str>) -> Option<Needed> {
     TABLE.iter().find(is_listed).map(|(.., needed)| *needed)
 }
 
-/// The option of `rondo user set` that gives the right.
+/// Returns the command-line option of `rondo user set` that grants the right to perform `action`.
 pub(super) fn option_of(action: Action<'_>) -> &'static str {
     match action {
         Action::Read(_) => "--read",

@@ -51,7 +51,7 @@ pub(super) fn status_json(status: &NodeStatus, data: &Path, keyring: &Keyring, j
     })
 }
 
-/// The node's progress in catching up, as JSON.
+/// Describes as JSON how far this node has caught up with the other replicas.
 pub(crate) fn sync_json(sync: SyncState) -> Value {
     json!({
         "is_in_sync": sync.is_in_sync(),

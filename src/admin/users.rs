@@ -44,7 +44,7 @@ pub(super) enum UserOrder {
     RetireCa,
 }
 
-/// A user with the complete list of rights.
+/// A request that names a user and gives the complete list of that user's access rights.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RightsOrder {

@@ -1,4 +1,4 @@
-//! Limits the memory of REST and gRPC requests.
+//! Limits the memory of REST and gRPC requests. The memory is divided into three pools:
 //!
 //! | Pool | Holds | If it is full |
 //! |---|---|---|
@@ -7,12 +7,12 @@
 //! | reserve | the shortfall of one request that waits for the values pool | the next one waits |
 //!
 //! Invariants:
-//! 1. Memory that a request holds across an `await` is counted. The port has one thread, so temporary copies of a
-//!    parser or an encoder exist once, and are part of the process's fixed memory.
-//! 2. A body never waits. HTTP/2 would buffer it meanwhile, and its share of the connection's window would stall the
-//!    bodies that have memory already.
-//! 3. The holder of the reserve never waits for memory. Batches grow while they run, so without the reserve they could
-//!    each hold a part of the values and wait for each other.
+//! 1. Memory that a request holds across an `await` is counted. Temporary copies made by a parser or an encoder are
+//!    not. The port has one thread, so they exist only once, and are part of the process's fixed memory.
+//! 2. A request body never waits for memory. HTTP/2 would buffer it meanwhile, and it would use up the connection's
+//!    flow-control window, stalling the bodies that already have memory.
+//! 3. The request that holds the reserve never waits for memory. This prevents a deadlock: batches grow while they run,
+//!    so they could each hold a part of the values pool and wait for each other.
 //!
 //! Before a request is refused, and while it waits, slow clients that hold the memory are disconnected: see
 //! [`Transfers`].
@@ -32,7 +32,8 @@ use crate::limits::{
     API_SPACE_LOOK_INTERVAL, API_VALUES_BYTES_MAX,
 };
 
-/// The memory budget of the REST and gRPC port: its free memory, and the client transfers that hold the rest.
+/// The memory budget of the REST and gRPC port. It tracks the free memory, and the uploads and downloads that hold
+/// memory while they wait for a client.
 #[derive(Clone)]
 pub(super) struct Budget(Arc<Pools>);
 
@@ -44,7 +45,8 @@ struct Pools {
     /// Queues the requests that wait for memory, in order of arrival.
     queue: Mutex<()>,
     transfers: Transfers,
-    /// The age at which a transfer counts as slow, and can be cancelled to free its memory.
+    /// How long an upload or download can take before it counts as slow. A slow one can be cancelled to free its
+    /// memory.
     slow_after: Duration,
     totals: Arc<RestTotals>,
 }
@@ -97,13 +99,13 @@ impl Budget {
         Reservation { budget: self.clone(), used: 0, values: self.no_values(), reserve: None }
     }
 
-    /// Returns an empty permit of the values pool, into which other permits can be merged.
+    /// Returns a permit for zero bytes of the memory pool for values. Other permits of that pool can be merged into it.
     pub(super) fn no_values(&self) -> OwnedSemaphorePermit {
         self.try_take(Pool::Values, 0).expect("the pools are never closed")
     }
 
-    /// Registers that `bytes` of `pool` are held until this request's client completes a transfer, so that a slow
-    /// client can be disconnected.
+    /// Registers an upload or download that holds `bytes` bytes of `pool` until the client completes it. If the client
+    /// is slow, it can then be disconnected to free that memory.
     pub(super) fn transfer(&self, head: &Parts, pool: Pool, bytes: usize) -> UnderWay {
         // Fall back on a default connection handle, because requests in tests have none.
         self.0.transfers.begin(head.extensions.get().cloned().unwrap_or_default(), pool, bytes)
@@ -119,7 +121,7 @@ impl Budget {
         Arc::clone(self.semaphore(pool)).try_acquire_many_owned(bytes.try_into().ok()?).ok()
     }
 
-    /// Disconnects slow clients so that `bytes` become free. False if that is not possible.
+    /// Disconnects slow clients so that `pool` has `bytes` bytes free. Returns false if that is not possible.
     fn evict(&self, pool: Pool, bytes: usize) -> bool {
         let lacking = bytes.saturating_sub(self.semaphore(pool).available_permits());
         let evicted = self.0.transfers.evict(pool, lacking, self.0.slow_after);
@@ -137,7 +139,8 @@ impl Budget {
 }
 
 impl Reservation {
-    /// Reserves `bytes` more, waiting for them no later than `until`.
+    /// Reserves `bytes` more bytes of memory for this request. If they are not free, waits for them until the deadline
+    /// `until`.
     pub(super) async fn add(&mut self, bytes: usize, until: Instant) -> Result<(), Problem> {
         self.wait_for(bytes, until).await;
         if self.try_add(bytes) { Ok(()) } else { Err(busy()) }
@@ -151,7 +154,8 @@ impl Reservation {
         Ok(())
     }
 
-    /// Reserves `bytes` more if they are free.
+    /// Reserves `bytes` more bytes of memory for this request, without waiting. Returns false if they are not
+    /// available.
     pub(super) fn try_add(&mut self, bytes: usize) -> bool {
         let fits = self.try_fit(self.used + bytes);
         if fits {
@@ -160,8 +164,8 @@ impl Reservation {
         fits
     }
 
-    /// Waits until `bytes` more are available, this request has acquired the fallback reserve, or the deadline `until`
-    /// passes.
+    /// Waits until this request can reserve `bytes` more bytes of memory, either from the shared pool or from the
+    /// fallback reserve. Gives up at the deadline `until`.
     pub(super) async fn wait_for(&mut self, bytes: usize, until: Instant) {
         let total = self.used + bytes;
         if self.reserve.is_some() || self.try_fit(total) {
@@ -182,7 +186,7 @@ impl Reservation {
         let _ = timeout_at(until, wait).await;
     }
 
-    /// Sets the total use to `bytes`, and returns the excess to the pools.
+    /// Sets this request's total memory use to `bytes`, and releases whatever it has reserved beyond that.
     pub(super) fn settle(&mut self, bytes: usize) {
         self.used = bytes;
         self.try_fit(bytes);
@@ -191,7 +195,7 @@ impl Reservation {
         }
     }
 
-    /// Keeps `bytes` of the reservation while the answer to this request is sent.
+    /// Shrinks the memory reservation to `bytes`, and keeps it until the response to this request has been sent.
     pub(super) fn hold_for_client(mut self, head: &Parts, bytes: usize) -> ClientHold {
         self.settle(bytes);
         let Reservation { budget, values, reserve, .. } = self;

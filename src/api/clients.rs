@@ -30,13 +30,14 @@ struct Kept {
 
 struct UserClient {
     principal: Principal,
-    /// The first request that needs the client connects it; concurrent requests wait for that.
+    /// The user's database client, which is connected lazily by the first request that needs it. Concurrent requests
+    /// wait for that connection.
     client: Arc<OnceCell<Client>>,
 }
 
 impl Clients {
-    /// Returns the client for the user of an admitted request, and connects it if needed. The error is `None` if the
-    /// node is starting or stopping.
+    /// Returns the internal database client for the user who sent this request, and connects it if needed. Returns
+    /// `Err(None)` if the node is starting or stopping.
     pub(crate) async fn for_request(
         &self,
         head: &Parts,
@@ -106,7 +107,8 @@ fn pem_of_all(access: &Access) -> String {
     access.authorities.iter().map(pem_of).collect()
 }
 
-/// Replaces an unspecified address with loopback, which the node's certificate can name.
+/// Returns the address at which to connect to this node. A wildcard listen address such as `0.0.0.0` is replaced with
+/// loopback, which the node's TLS certificate can name.
 fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         ip if !ip.is_unspecified() => ip,

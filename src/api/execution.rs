@@ -1,9 +1,9 @@
-//! Runs the operations of one request at the node, within the memory budget. REST and gRPC differ only in how they
-//! encode results.
+//! Runs the operations of one REST or gRPC request on the node, within the memory budget. The two protocols differ only
+//! in how they encode results.
 //!
-//! The size of a value is unknown until it arrives. So a read is optimistic: if its result does not fit, the result is
-//! dropped, the request waits for that much memory, and the read is repeated. A write reserves its result first,
-//! because it cannot be repeated.
+//! The size of a value is unknown until it arrives, so reads are optimistic. If a read's result does not fit into the
+//! budget, it is dropped. The request then waits for that much memory, and repeats the read. A write cannot be
+//! repeated, so it reserves the memory for its result first.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(super) struct Execution {
     pub(super) until: Instant,
 }
 
-/// The encoded results of a batch so far.
+/// The response to a batch request while it is being built: the encoded results of the operations completed so far.
 pub(super) struct BatchAnswer {
     pieces: Vec<Vec<u8>>,
     operations: usize,
@@ -173,7 +173,7 @@ impl BatchAnswer {
         self.pieces.iter().map(Vec::len).sum()
     }
 
-    /// The memory of the batch: its operations, and the results so far.
+    /// Returns the memory in bytes that the batch request uses for its operations and for the results so far.
     pub(super) fn memory(&self) -> usize {
         self.operations * API_OPERATION_BYTES + self.pieces.iter().map(Vec::capacity).sum::<usize>()
     }

@@ -22,21 +22,23 @@ pub struct Manifest {
     pub shard: u16,
     /// The LSN up to which the sorted store durably holds all records.
     pub upto: Lsn,
-    /// The largest HLC bound among the records up to `upto`.
+    /// An upper bound on the timestamps that the hybrid logical clock has issued: the largest such bound in the log
+    /// records up to LSN `upto`.
     pub hlc_bound: u64,
     /// The first LSN of the oldest log segment that must exist. `Lsn(0)` means that no segment is required.
     pub first_segment: Lsn,
-    /// A random ID of the shard's log history, chosen when its directory is created and again whenever records are
-    /// lost. LSNs are comparable only within one lineage.
+    /// A random ID of the shard's log history. It is chosen when the shard's directory is created, and again whenever
+    /// records are lost. Two LSNs are comparable only if they were issued under the same ID.
     pub lineage: u64,
     /// A lower bound for the log's last durable LSN; a log that ends earlier has lost its tail.
     pub end: Lsn,
-    /// True if the shard stopped cleanly: `end` is then its last record, unless a later segment exists.
+    /// True if the shard stopped cleanly. In that case `end` is the LSN of the log's last record, unless a later log
+    /// segment exists.
     pub is_sealed: bool,
-    /// True if the shard has recorded data losses, so that the wounds file must exist.
+    /// True if the shard has recorded data losses. The file `wounds`, which lists them, must then exist.
     pub is_wounded: bool,
-    /// A counter that is incremented before each change of the wounds file, which lists the ranges with lost data.
-    /// State derived from the store and saved under a different count might predate a loss.
+    /// Counts the changes of the `wounds` file, which lists the ranges with lost data. It is incremented before each
+    /// change. State that is derived from the store and was saved under a different count may not reflect a later loss.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }
@@ -80,7 +82,7 @@ impl Manifest {
         Manifest::read_copies(disk).await?.or_damaged(REMEDY)
     }
 
-    /// Reads both copies, and reports any damage in them.
+    /// Reads both copies of the manifest, and reports any damage in them.
     pub(crate) async fn read_copies<D: Disk>(disk: &D) -> Result<Choice<Manifest>, StorageError> {
         let mut choice: Choice<Manifest> = FILE.read(disk).await?;
         if is_planted(Planted::TornManifestAccepted) && !choice.bad.is_empty() {
@@ -91,8 +93,8 @@ impl Manifest {
         Ok(choice)
     }
 
-    /// Durably increments `wounds_noted`. Must be called before the shard's list of wounds (ranges with lost data)
-    /// changes.
+    /// Durably increments `wounds_noted`, the count of changes to the shard's list of data losses. Must be called
+    /// before each change of that list.
     pub(crate) async fn count_wounds<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
         let next = Manifest { wounds_noted: self.wounds_noted + 1, ..self.clone() };
         next.write(disk).await?;

@@ -20,8 +20,8 @@ use hashbrown::HashTable;
 use std::sync::{Arc, Mutex, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Memory overhead of an entry, in bytes: the entry in a vector that may be half empty, its index slot, and the headers
-/// of two allocations.
+/// The memory overhead of one memtable entry, in bytes. It covers the entry's share of a vector that may be half empty,
+/// its slot in the hash index, and the headers of two heap allocations.
 pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 2 * size_of::<Entry>() + 64;
 
 /// The number of leading token bits that select a stripe (a token range with its own list of entries). A full memtable
@@ -40,12 +40,14 @@ fn keyspace_bit(keyspace: &[u8]) -> u64 {
     1 << (xxh3_64(keyspace) % 64)
 }
 
-/// The hash of a token. 32 bits suffice for the keys of a table, and keep entries small.
+/// The hash of a token, used to index a memtable. 32 bits suffice for the number of keys in a memtable, and keep its
+/// entries small.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TokenHash(pub(crate) u32);
 
 impl TokenHash {
-    /// Hashes a token. Clients can choose tokens through their keys, so the seeds are random and never stored.
+    /// Hashes a token for the memtable index. The seeds are random and never stored, because clients can choose tokens
+    /// through their keys and could otherwise force collisions.
     #[inline]
     pub(crate) fn of(seeds: &RandomState, token: u128) -> TokenHash {
         TokenHash((seeds.hash_one(token) >> 32) as u32)
@@ -58,7 +60,7 @@ impl TokenHash {
     }
 }
 
-/// A key with its hash, computed once for the lookups in all tables.
+/// A key with its hash, which is computed once and reused for the lookups in all in-memory tables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashedKey<'a> {
     pub(crate) hash: TokenHash,
@@ -85,7 +87,8 @@ pub(crate) struct Entry {
     /// The encoded object, or `None` if the key was removed.
     pub(crate) object: Option<Bytes>,
     pub(crate) lsn: Lsn,
-    /// Link to the previously inserted entry of the same stripe.
+    /// The index of the previously inserted entry in the same stripe (token range). It links the stripe's entries into
+    /// a list.
     next: u32,
     /// True if the entry was read after it was written. Only such entries move into the cache after the checkpoint.
     was_read: AtomicBool,
@@ -126,7 +129,7 @@ impl Entry {
         is_valid
     }
 
-    /// Bytes of key and object.
+    /// The combined size of the entry's key and object, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.routed.len() + self.object.as_ref().map_or(0, Bytes::len)
     }
@@ -158,13 +161,15 @@ pub(crate) struct Memtable {
     index: HashTable<Slot>,
     /// For each stripe (token range), the head of its linked list: the index of its most recently inserted entry.
     stripes: Box<[u32]>,
-    /// For each stripe (token range), the union of the [`keyspace_bit`]s of its entries. Listing a keyspace skips the
-    /// stripes that hold only other keyspaces.
+    /// For each stripe (token range), a bit mask of the keyspaces that have entries in it; see [`keyspace_bit`].
+    /// Listing the keys of a keyspace skips the stripes in which its bit is not set.
     keyspaces: Box<[u64]>,
     bytes: usize,
-    /// Totals over all objects with a purge time that were put into this table.
+    /// Totals over all objects put into this memtable that have a purge time (a time at which compaction can drop
+    /// them).
     pub(crate) purgeable: Purgeable,
-    /// The LSN of the last record that removed a key or wrote an object with a purge time; `Lsn(0)` if there is none.
+    /// The LSN of the last delete in this memtable, or `Lsn(0)` if there is none. A delete is a record that removes a
+    /// key, or that writes an object to be purged later, such as a tombstone.
     pub(crate) last_delete: Lsn,
 }
 
@@ -218,8 +223,8 @@ impl Memtable {
         Some(&self.entries[slot.place as usize])
     }
 
-    /// Stores a copy of a key's object, or a removal. Returns a shared handle on the routed key, and true if the key is
-    /// new in this table.
+    /// Stores a copy of `object` under `key`, or a removal if `object` is `None`. Returns a shared handle on the routed
+    /// key (keyspace and key), and a flag that is true if the key is new in this memtable.
     pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (Arc<[u8]>, bool) {
         let purge_at = object.map_or(0, purge_at);
         self.purgeable.add(purge_at, 0);
@@ -286,7 +291,8 @@ impl Memtable {
         self.entries_for(ranges, None)
     }
 
-    /// Like `entries_in`, but skips most entries that are not in `keyspace`.
+    /// Returns the entries with tokens in `ranges`. If `keyspace` is given, most entries of other keyspaces are
+    /// skipped, but some may still be returned.
     pub(crate) fn entries_for(&self, ranges: &[(u128, u128)], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
         let wanted = keyspace.map_or(u64::MAX, keyspace_bit);
         ranges.iter().flat_map(move |&(first, last)| {
@@ -336,8 +342,8 @@ pub struct FrozenMemtable {
     pub(crate) table: Memtable,
     pub(crate) last_lsn: Lsn,
     pub(crate) hlc_bound: u64,
-    /// The previous frozen memtable, if some of its entries had not moved into the cache. It may hold tens of thousands
-    /// of objects, so it is dropped off the shard's thread.
+    /// The previous frozen memtable, if some of its entries were never moved into the object cache. It may hold tens of
+    /// thousands of objects, so it is kept here for another thread to free, rather than the shard's thread.
     leftover: Mutex<Option<Arc<FrozenMemtable>>>,
 }
 
@@ -371,7 +377,8 @@ impl FrozenMemtable {
         self.last_lsn
     }
 
-    /// The largest HLC bound among the records up to `last_lsn`.
+    /// An upper bound on the timestamps that the hybrid logical clock has issued: the largest such bound in the log
+    /// records up to `last_lsn`.
     pub fn hlc_bound(&self) -> u64 {
         self.hlc_bound
     }
@@ -385,7 +392,7 @@ impl FrozenMemtable {
         self.table.len()
     }
 
-    /// True if the table has no keys. It may still carry a clock bound.
+    /// True if the memtable has no keys. It may still carry an upper bound for the hybrid logical clock.
     pub fn is_empty(&self) -> bool {
         self.table.len() == 0
     }

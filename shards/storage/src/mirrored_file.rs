@@ -19,10 +19,10 @@ use std::io;
 /// A small file that is stored twice, as a main file and a copy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MirroredFile {
-    /// The format of both files. Its name is also that of the main file.
+    /// The format of the main file and of its copy. The format's name is also the main file's name.
     pub(crate) format: CheckedJson,
-    /// If set, the old file is overwritten in place when the disk has no space for a new one. Each file is then padded
-    /// with this many zero bytes, so that a longer value fits.
+    /// If set, each file is padded with this many zero bytes, so that a longer value fits later. When the disk has no
+    /// space for a new file, the old file is then overwritten in place.
     pub(crate) growth_bytes: Option<usize>,
 }
 
@@ -33,16 +33,17 @@ struct Numbered<T> {
     content: T,
 }
 
-/// The result of reading both files: the newest valid value, and any faults.
+/// The result of reading both copies of a mirrored file: the newest valid value, and any faults.
 #[derive(Debug)]
 pub(crate) struct Choice<T> {
     pub(crate) value: Option<T>,
     sequence: u64,
     /// The damaged files, each with the reason.
     pub(crate) bad: Vec<(String, String)>,
-    /// True if exactly one of the two files is missing.
+    /// True if exactly one of the mirrored file's two copies is missing.
     pub(crate) is_one_missing: bool,
-    /// True if the files must be rewritten: they differ, or one is missing, damaged or awaits encryption.
+    /// True if the two copies of the file must be rewritten. That is the case if they differ, or if one is missing,
+    /// damaged or not yet encrypted.
     pub(crate) is_uneven: bool,
 }
 
@@ -55,7 +56,8 @@ impl<T> Choice<T> {
         }
     }
 
-    /// Sets the damaged files aside. Returns their new paths, each with the reason.
+    /// Quarantines the damaged copies of the file by renaming them. Returns each new path with a description of the
+    /// damage.
     pub(crate) async fn set_bad_aside<D: Disk>(
         &self,
         disk: &D,
@@ -75,7 +77,7 @@ impl MirroredFile {
         ["", ".copy"].map(|ending| format!("{}{ending}", self.format.name))
     }
 
-    /// Encodes `content` as the first version of the file, for a medium that is not a [`Disk`].
+    /// Encodes `content` as a mirrored file with sequence number 1, for storage that is not a [`Disk`].
     pub(crate) fn encode(self, content: &impl Serialize) -> Vec<u8> {
         self.format.encode(&Numbered { sequence: 1, content })
     }
@@ -85,7 +87,8 @@ impl MirroredFile {
         self.format.decode::<Numbered<T>>(bytes).ok().map(|found| found.content)
     }
 
-    /// Replaces both files durably. After an error either the old or the new value is in effect.
+    /// Durably replaces both copies of the file with `value`. After an error either the old or the new value is in
+    /// effect.
     pub(crate) async fn write<D: Disk>(self, disk: &D, value: &impl Serialize) -> Result<(), StorageError> {
         self.write_each(disk, &Keyring::PLAIN, |_| value).await
     }
@@ -120,8 +123,8 @@ impl MirroredFile {
         Ok(())
     }
 
-    /// Reads both copies and picks the newest valid one. Fails if either has an unknown format version. If both are
-    /// unreadable, it also fails rather than reporting damage, because the disk might return them later.
+    /// Reads both copies of the file, and picks the newest valid one. Fails if either has an unknown format version. If
+    /// the disk can read neither copy, this is an error and not damage, because a later read might succeed.
     pub(crate) async fn read<D: Disk, T: DeserializeOwned>(self, disk: &D) -> Result<Choice<T>, StorageError> {
         let (mut good, mut bad, mut unreadable, mut is_plain) = (Vec::new(), Vec::new(), Vec::new(), false);
         for path in self.paths() {
@@ -155,7 +158,7 @@ impl MirroredFile {
     }
 }
 
-/// The bytes of a file, and whether it awaits encryption.
+/// Reads a file. Returns its bytes, and a flag that is true if the file still has to be encrypted.
 async fn read_one<D: Disk>(disk: &D, path: &str) -> io::Result<(Vec<u8>, bool)> {
     let file = disk.open(path).await?;
     let (bytes, awaits_encryption) = (file.read_at(0, MIRRORED_BYTES_MAX).await, file.awaits_encryption());

@@ -1,8 +1,9 @@
 //! Opens a shard's directory: the sorted store, the manifest and the log, in this order.
 //!
-//! Before the shard serves, it reads the directory, filter and fences (sparse index) of each run, about four bytes per
-//! key, and the log since the last checkpoint, at most two memtables. Filters that are missing or exceed their memory
-//! budget are left to the background work of [`crate::runs`].
+//! Before the shard serves requests, it reads the block directory, Bloom filter and sparse index of each run (sorted
+//! file). Together they take about four bytes per key. It also reads the log since the last checkpoint, which holds at
+//! most two memtables. Filters that are missing or exceed their memory budget are left to the background work of
+//! [`crate::runs`].
 //!
 //! The functions block, so they are meant for node startup (before the executors run), for tools and for tests. Damage
 //! is detected and handled in [`crate::recovery`].
@@ -23,7 +24,7 @@ use std::path::Path;
 
 /// An opened and recovered shard.
 pub struct OpenShard {
-    /// The in-memory state and the log position.
+    /// The result of recovery, including the shard's in-memory state and the position at which its log continues.
     pub recovered: Recovered,
     pub sorted: Box<dyn SortedStore>,
 }

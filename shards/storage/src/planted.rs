@@ -41,7 +41,8 @@ pub enum Planted {
     StaleReadCached,
     /// Planted bug: a get does not verify the neighbouring records that it passes while searching for its key.
     PassedRecordUnchecked,
-    /// Planted bug: an output file of a compaction replaces the input files even for tokens beyond its last record.
+    /// Planted bug: an output file of a compaction claims the merge's whole token range, and so hides the input records
+    /// that have not been copied yet.
     CutLeavesGap,
     /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
     PurgeUncoversOlder,

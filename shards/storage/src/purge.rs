@@ -18,7 +18,8 @@ pub(crate) fn purge_at(object: &[u8]) -> u64 {
     KNOWN.get().map_or(0, |purge_at| purge_at(object))
 }
 
-/// Totals over the objects that have a purge time.
+/// The count, size and latest purge time of the objects that have a purge time (a time at which compaction can drop
+/// them).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Purgeable {
     pub(crate) count: u32,
@@ -36,8 +37,8 @@ impl Purgeable {
         }
     }
 
-    /// The number of objects that cannot be purged yet at `horizon`. This is all of them or none, because only the
-    /// latest purge time is kept.
+    /// Returns the number of counted objects that cannot be purged yet at the time `horizon`. Only the latest purge
+    /// time is known, so the result is either all of the objects or none.
     pub(crate) fn waiting(&self, horizon: u64) -> u64 {
         if horizon < self.latest { self.count.into() } else { 0 }
     }

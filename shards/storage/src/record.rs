@@ -40,6 +40,7 @@ pub enum LogRecord<'a> {
         token: u128,
         routed: &'a [u8],
     },
-    /// An upper bound for the times that the hybrid logical clock may issue; after a restart the clock starts no lower.
+    /// Records an upper bound on the timestamps that the hybrid logical clock can issue. After a restart, the clock
+    /// starts at or above this bound.
     HlcBound(u64),
 }

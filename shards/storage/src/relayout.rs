@@ -37,7 +37,7 @@ use std::thread;
 pub struct RelayoutOptions {
     /// The new number of shards.
     pub shards: u16,
-    /// A salt for the recovery of the shards; any number that differs between calls.
+    /// A salt for the log checksums, used when the shards are recovered. Any number that differs between calls will do.
     pub salt: u64,
     /// The time, in seconds since 1970.
     pub unix_seconds: u64,
@@ -52,7 +52,8 @@ pub type OnProgress<'a> = &'a (dyn Fn(u16) -> ControlFlow<()> + Sync);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayoutReport {
-    /// True if acknowledged data was found missing; the node then needs a new incarnation.
+    /// True if acknowledged data was found missing. The node then needs a new incarnation number, so that it never
+    /// reuses a version ID.
     pub has_lost: bool,
     /// The error message if the old layout (set of shard directories) could not be removed. The next startup then
     /// removes it.
@@ -144,7 +145,8 @@ fn build(
     Ok(sources.iter().any(|source| source.has_lost))
 }
 
-/// A shard of the old layout, with its whole log checkpointed into runs.
+/// A shard as it was before the change of the shard count. Its whole log has been checkpointed into runs (sorted
+/// files).
 struct Source {
     store: PathBuf,
     runs: Vec<RunName>,

@@ -4,7 +4,8 @@
 //! ```text
 //! Scan ──► store worker: one page ──► Scanned ──► ShardStore::scanned: merge the memtables ──► caller
 //! ```
-//! The caller decides how to handle differences and wounds (ranges with lost data).
+//! A scan only reports the entries and the wounds (ranges with lost data) that it finds. The caller decides how to act
+//! on them.
 
 use crate::catalogue::keyspace_of;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
@@ -25,16 +26,17 @@ pub struct Scan {
     pub ranges: Vec<(u128, u128)>,
     /// True if the scan returns the objects, and not only their digests.
     pub whole: bool,
-    /// If set, the scan returns only objects written after this LSN. Objects from bulk fills have no log record, and
-    /// are never included.
+    /// If set, the scan returns only objects written after this LSN. Objects imported in bulk have no log record, and
+    /// are then never included.
     pub since: Option<Lsn>,
     /// If set, the scan returns only the key names of this keyspace; the entries may lack digests and LSNs. Not allowed
     /// with `whole`.
     pub keyspace: Option<Bytes>,
-    /// The page's size limit, in bytes of keys and of any requested objects. The page ends with the token that reaches
-    /// the limit. The limit is capped at [`SCAN_BYTES_MAX`], and entries from the memtables can double the page's size.
+    /// The size limit of a page, in bytes of keys and of any requested objects; capped at [`SCAN_BYTES_MAX`]. Once the
+    /// limit is reached, the page ends after the remaining entries of the current token. Entries from the memtables can
+    /// double the page's size.
     pub bytes_max: usize,
-    /// The page's limit in keys; capped at [`SCAN_ENTRIES_MAX`].
+    /// The maximum number of keys in a page of the scan; capped at [`SCAN_ENTRIES_MAX`].
     pub entries_max: usize,
 }
 
@@ -50,8 +52,8 @@ pub struct Scanned {
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
-    /// The number of keys read but left out: keys of other keyspaces, and an estimate of those older than
-    /// [`Scan::since`].
+    /// The number of keys that the scan read but did not return. It counts keys of other keyspaces, plus an estimate of
+    /// the keys last written before [`Scan::since`].
     pub skipped: usize,
     /// Wounds (ranges with lost data) for everything that the scan could not read. Their discovery time is left unset,
     /// because this code has no clock.
@@ -150,7 +152,8 @@ fn key_of(entry: &Entry) -> (u128, &[u8]) {
     (entry.token, &entry.routed)
 }
 
-/// Truncates sorted entries after the token that reaches a limit. Returns that token if any entry was dropped.
+/// Truncates the sorted `entries` to the page limits, without splitting the entries of one token. Returns the last
+/// token kept if any entry was dropped.
 fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<u128> {
     let (mut bytes, mut last) = (0, None);
     for (place, entry) in entries.iter().enumerate() {

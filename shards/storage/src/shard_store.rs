@@ -4,9 +4,12 @@
 //! append ──► active ──freeze──► waiting ──committed──► writing ──checkpointed──► settling ──► cache
 //!              └──► pending ──take_batch──► the log
 //! ```
+//! An appended record enters the active memtable, and is queued for the log. A frozen memtable waits until all of it is
+//! durable in the log, so that the sorted store never gets ahead of the log. It is then written to the sorted store,
+//! and finally its entries move into the cache.
+//!
 //! A read searches the active memtable, the frozen memtable, the cache and the sorted store, in this order. It skips
-//! the sorted store if the filter excludes the key. The cache holds only keys that are in neither memtable. A frozen
-//! memtable is checkpointed only once all of it is durable in the log, so the sorted store never gets ahead of the log.
+//! the sorted store if the filter excludes the key. The cache holds only keys that are in neither memtable.
 
 mod bulk;
 mod checkpoint;
@@ -50,7 +53,7 @@ pub struct ShardStore {
     pending_bytes: usize,
     last_lsn: Lsn,
     committed: Lsn,
-    /// The last LSN of the newest frozen memtable; initially that of the last checkpoint, as found by recovery.
+    /// The last LSN in the most recently frozen memtable. After a restart, it starts as the LSN of the last checkpoint.
     frozen_upto: Lsn,
     hlc_bound: u64,
     sorted_is_empty: bool,
@@ -108,8 +111,9 @@ impl ShardStore {
         self.check = is_valid;
     }
 
-    /// Installs the filter of the sorted store. Must be called before [`ShardStore::checkpointed`] and
-    /// [`ShardStore::ingested`], with a filter that includes the written keys; the store thread answers in this order.
+    /// Installs a new key filter of the sorted store. After a write to that store, a filter that includes the written
+    /// keys must be installed before [`ShardStore::checkpointed`] or [`ShardStore::ingested`] is called. The store
+    /// thread sends its answers in that order.
     pub fn take_filter(&mut self, filter: KeyFilter) {
         self.filter = filter;
     }
@@ -191,7 +195,8 @@ impl ShardStore {
     }
 
     /// Adds newly found wounds (ranges with lost data), and clears the cache because its objects may be outdated. Also
-    /// drops an already checkpointed memtable, whose objects would hide that the sorted store has lost them.
+    /// drops the frozen memtable if it is already checkpointed. Reads served from that memtable would otherwise hide
+    /// that the sorted store has lost those objects.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
@@ -205,8 +210,9 @@ impl ShardStore {
 
     /// Clears the wounds (ranges with lost data) that have been repaired from other replicas.
     ///
-    /// If `has_single_copies` is true, wounds of lost data stay, because some keys have no other copy. If `votes` is
-    /// false, the replica is not yet allowed to vote on registers, and `Promises` wounds replace the cleared ones.
+    /// `has_single_copies` means that some keys have no other replica, so wounds for actual data losses stay. `votes`
+    /// tells whether this replica is allowed to take part in Paxos for register keys. If it is not, each cleared wound
+    /// is replaced by a `Promises` wound, which records that restriction.
     ///
     /// Returns true if anything changed. The caller must then save the change ([`Wounds::note`]), or the next startup
     /// finds the old wounds.

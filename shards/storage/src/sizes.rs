@@ -20,7 +20,7 @@ const BLOCK_BYTES: u64 = 512;
 pub struct ShardSizes {
     /// The sizes that the sorted store reports.
     pub store: StoreSizes,
-    /// Bytes of the log on the disk, the reserve included.
+    /// The disk space used by the log, in bytes, including the file preallocated for use on a full disk.
     pub log_disk_bytes: u64,
     /// Bytes of damaged files that were set aside.
     pub set_aside_bytes: u64,

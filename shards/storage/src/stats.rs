@@ -9,7 +9,7 @@ pub struct StoreStats {
     pub memtable_frozen_bytes: u64,
     /// Gauge: bytes of the object cache, overhead included.
     pub cache_bytes: u64,
-    /// Gauge: bytes of appended records that are not in a batch yet.
+    /// Gauge: bytes of appended records that have not been taken into a log batch yet.
     pub pending_bytes: u64,
     /// Gauge: log bytes since the last checkpoint.
     pub log_bytes: u64,
@@ -32,11 +32,12 @@ pub struct StoreStats {
     /// Counter: lookups of absent keys that passed the filter. The false-positive rate is
     /// `false positives / (false positives + denied)`.
     pub filter_false_positives_total: u64,
-    /// Gauge: bytes of the filter.
+    /// Gauge: the size of the sorted store's key filter, in bytes.
     pub filter_bytes: u64,
-    /// Gauge: keys in the filter.
+    /// Gauge: the number of keys in the sorted store's key filter.
     pub filter_keys: u64,
-    /// Gauge: vnodes whose filter passes every key, for lack of memory or because their keys are not known (yet).
+    /// Gauge: the number of virtual nodes for which the key filter cannot rule out any key. This happens if memory is
+    /// short, or if their keys are not known (yet).
     pub filter_vnodes_open: u64,
     /// Counter: entries evicted from the cache for lack of space.
     pub cache_evictions_total: u64,

@@ -8,7 +8,8 @@ use crate::wounds::Wounds;
 use bytes::Bytes;
 use core::fmt;
 
-/// A job of at most a few milliseconds. Longer work, such as backups and scrubs, reads the files directly.
+/// A closure for the store thread to run, which must take at most a few milliseconds. Longer work, such as backups and
+/// scrubs, reads the files directly instead.
 pub struct StoreJob(Work);
 
 type Work = Box<dyn FnOnce(&mut dyn SortedStore) + Send>;
@@ -19,9 +20,8 @@ impl StoreJob {
         StoreJob(Box::new(work))
     }
 
-    /// Creates a job that tells the store that its shard has durably recorded these wounds, or ranges with lost data
-    /// ([`Wounds::note`]). If the store has found more losses in the meantime, it reports them, and the shard sends
-    /// this job again.
+    /// Creates a job that tells the store which data losses its shard has durably recorded ([`Wounds::note`]). If the
+    /// store has found more losses in the meantime, it reports them, and the shard sends this job again.
     pub fn losses_noted(noted: Wounds) -> StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));

@@ -5,9 +5,10 @@
 //!       ◄──Got, Scanned, Applied, Ingested, Down, Up──┘ │
 //!                                                       tasks: checkpoints and bulk changes
 //! ```
-//! Answers are sent in the order in which the store was read and changed; [`crate::ShardStore::loaded`] relies on that.
-//! Writing a checkpoint is slow and does not affect readers, so it runs as a task on another thread while reads
-//! continue. A failed checkpoint leaves nothing behind, and is retried after a delay.
+//! The upper arrow lists requests (`StoreRequest`), and the lower one answers (`StoreAnswer`). Answers are sent in the
+//! order in which the store was read and changed; [`crate::ShardStore::loaded`] relies on that. Writing a checkpoint is
+//! slow and does not affect readers, so it runs as a task on another thread while reads continue. A failed checkpoint
+//! leaves nothing behind, and is retried after a delay.
 //!
 //! This module has no thread, clock or channel. [`crate::StoreThread`] drives the worker in a node; the simulator has
 //! its own loop.
@@ -114,11 +115,13 @@ impl Checkpoint {
 }
 
 /// Schedules work on the sorted store, one step at a time. Reads come first; scans alternate with checkpoints and jobs.
-/// Flushes are returned as tasks for another thread. Times are relative to an origin that the owner chooses.
+/// Flushes are returned as tasks for another thread. Times are relative to an origin that the caller chooses.
 ///
 /// ```text
 /// loop: ask, task_done ──► step ──► take_answer, take_task ──► next_step: time until the next step
 /// ```
+/// The caller drives the worker in this loop: it passes in requests and task results, calls `step`, collects answers
+/// and tasks, and waits until the next step is due.
 pub struct StoreWorker {
     store: Box<dyn SortedStore>,
     /// The LSN up to which the sorted store durably holds all records.
@@ -133,9 +136,9 @@ pub struct StoreWorker {
     is_ingesting: bool,
     jobs: VecDeque<StoreJob>,
     answers: VecDeque<StoreAnswer>,
-    /// The filter that the shard received last; initially the one from recovery.
+    /// The key filter most recently sent to the shard; initially the one from recovery.
     filter: KeyFilter,
-    /// A flush task that the owner has not taken yet.
+    /// A flush task that waits to be collected with `take_task` and run on another thread.
     task: Option<FlushTask>,
     is_stopping: bool,
     has_stopped: bool,

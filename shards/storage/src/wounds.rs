@@ -31,8 +31,8 @@ pub enum WoundCause {
     ManifestLost,
     /// The directory is new or restored from a backup: it lacks data that the other replicas have.
     NewDirectory,
-    /// The data is repaired, but this replica may have forgotten its Paxos promises for registers, and does not vote
-    /// yet.
+    /// The data has been repaired, but this replica may have forgotten the Paxos promises that it made for register
+    /// keys. It therefore does not take part in Paxos yet.
     Promises,
 }
 
@@ -62,7 +62,8 @@ impl WoundCause {
         }
     }
 
-    /// True if data that this directory once had is missing.
+    /// True if this cause means that the data directory has lost data that it once had. False for `NewDirectory` and
+    /// `Promises`.
     pub fn is_loss(self) -> bool {
         !matches!(self, WoundCause::NewDirectory | WoundCause::Promises)
     }
@@ -160,7 +161,8 @@ impl Wounds {
         self.reach = reaches.collect();
     }
 
-    /// True if a single known wound covers both the token range and the LSNs of `loss`.
+    /// True if `loss` is already recorded: a single wound (range with lost data) in this list covers both its tokens
+    /// and its LSNs.
     pub(crate) fn include(&self, loss: &Wound) -> bool {
         self.wounds.iter().any(|known| known.from <= loss.from && loss.to <= known.to && loss.upto <= known.upto)
     }
@@ -192,14 +194,17 @@ impl Wounds {
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
     }
 
-    /// The wounds that are actual data losses, without `NewDirectory` and `Promises`.
+    /// Returns only the entries for data that this directory once had and has lost. Omits those with the causes
+    /// `NewDirectory` and `Promises`.
     pub(crate) fn losses(&self) -> Wounds {
         self.iter().filter(|wound| wound.cause.is_loss()).cloned().collect::<Vec<_>>().into()
     }
 
-    /// Returns the wounds (ranges with lost data) that remain after a repair from the other replicas. Actual losses
-    /// remain if `has_single_copies` is true, because some keys then have no other copy. If `votes` is false, the
-    /// replica is not yet allowed to vote on registers, and each range also keeps a `Promises` wound.
+    /// Returns the wounds (ranges with lost data) that remain after a repair from the other replicas.
+    ///
+    /// `has_single_copies` means that some keys have no other replica, so wounds for actual data losses remain. `votes`
+    /// tells whether this replica is allowed to take part in Paxos for register keys. If it is not, each range keeps a
+    /// `Promises` wound, which records that restriction.
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {

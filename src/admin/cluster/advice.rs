@@ -23,7 +23,7 @@ const NEW_RACK: &str = "another-rack";
 /// The CPU or disk utilisation at or above which adding a node is advised. The remaining capacity is headroom for
 /// taking over the load of a failed node.
 const FULL: f64 = 0.7;
-/// Removing a node is advised if the utilisation stays below this afterwards.
+/// Removing a node is advised if the CPU and disk utilisation would stay below this fraction without it.
 const IDLE: f64 = 0.2;
 
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,7 +34,8 @@ enum Advice {
     Remove,
 }
 
-/// Derives the advice from core and disk utilisation (0 to 1), the number of nodes and the number of replicas.
+/// Decides whether to advise adding or removing a node. `core` and `disk` are the CPU and disk utilisation, from 0 to
+/// 1. `nodes` is the number of nodes, and `copies` the number of replicas per key.
 fn judge(core: f64, disk: f64, nodes: usize, copies: usize) -> Advice {
     let fuller = core.max(disk);
     match () {

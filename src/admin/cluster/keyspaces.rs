@@ -44,8 +44,8 @@ pub(crate) struct KeyspaceOrder {
     pub(crate) ttl_max: Option<String>,
 }
 
-/// All keyspaces with their effective settings. Registers always use majorities, except for reads of Redis clients with
-/// `read = one`.
+/// Lists all keyspaces with their effective settings, as JSON. Register keyspaces use strict majority quorums
+/// regardless of their settings. The only exception is `read = one`, which applies to reads by Redis clients.
 pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);

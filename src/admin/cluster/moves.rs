@@ -12,14 +12,15 @@ use crate::admin::replicas::Answering;
 use crate::admin::{Refusal, conflict};
 use crate::quorums::{can_lose, refused_default};
 
-/// Plans the rebalancing steps that reach the weights, racks and replica counts in `aim`, moving as few copies as an
-/// even distribution allows.
+/// Completes the target `aim` (weights, racks and replica counts) with the rebalancing steps that reach it. The steps
+/// move as little data as possible while still distributing it evenly.
 pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
     let steps = topology.plan(&aim).steps;
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
 }
 
-/// The plan as JSON: the moves between members, their estimated bytes, and each member's share afterwards.
+/// Describes a rebalancing plan as JSON: the moves between members, their estimated bytes, and each member's share of
+/// the ring afterwards.
 pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) -> Result<Value, Refusal> {
     let moves = topology.moves(goal).map_err(conflict)?;
     let plan = topology.plan(goal);
@@ -113,8 +114,8 @@ pub(super) fn can_lose_json(found: &Availability) -> Value {
     })
 }
 
-/// Counts, for each member, the virtual nodes that it owns and that it holds copies of once all steps of `goal` are
-/// complete.
+/// Computes each member's share of the ring once all steps of `goal` are complete. A share counts the virtual nodes
+/// that the member owns, and those for which it holds a replica.
 fn shares(topology: &Topology, goal: &Goal) -> Result<Vec<RingShare>, Refusal> {
     let (ring, keyspaces) = last_ring(topology, goal)?;
     let copies = keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);

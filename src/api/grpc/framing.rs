@@ -1,4 +1,5 @@
-//! The framing of gRPC: a compression flag and a length precede each message, and trailers end an answer.
+//! The gRPC message framing. Each message is preceded by a compression flag and its length, and a response ends with
+//! HTTP trailers.
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -20,7 +21,8 @@ pub(super) async fn receive(rest: &Rest, head: &Parts, mut body: Incoming, bytes
     Ok(framed)
 }
 
-/// Decodes the output of [`receive`]. Fields of type `bytes` are slices of it.
+/// Decodes a protobuf message returned by [`receive`]. Its `bytes` fields share the buffer of `framed` instead of being
+/// copied.
 pub(super) fn decode<M: Message + Default>(framed: &Bytes) -> Result<M, Problem> {
     M::decode(framed.slice(PREFIX_BYTES..)).map_err(|error| Problem::bad_request(error.to_string()))
 }

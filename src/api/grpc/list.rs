@@ -62,7 +62,8 @@ pub(super) async fn list(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Resu
     Ok(framing::response(Body::new(StreamBody::new(frames))))
 }
 
-/// Decodes the keyspace and the request for the first page. Keeps no part of the message that is longer than a key.
+/// Decodes a request to list keys into its keyspace and the parameters for the first page. The result keeps at most
+/// key-sized parts of `message`, so a large message does not stay in memory.
 fn decode(message: Bytes) -> Result<(String, KeysWanted), Problem> {
     let KeysRequest { keyspace, prefix, cursor } = framing::decode(&message)?;
     if KEY_BYTES_MAX < prefix.len() {

@@ -1,6 +1,7 @@
-//! gRPC on the port of REST: keys and values, health, and reflection.
+//! Serves gRPC on the same port as REST. There are three services: keys and values, health, and reflection.
 //!
-//! head ──admission──► whole message, within the memory limit ──► service ──► answer, which counts until it is sent
+//! A call is admitted based on its headers. Its whole message is then received within the memory limit, and passed to
+//! the service. The response counts against the memory budget until it is sent.
 //!
 //! Health and reflection are services of `tonic`. The service for keys decodes and encodes its messages itself, with
 //! `prost`: a generated server would copy each message, and decode all operations of a batch before they can be
@@ -146,8 +147,8 @@ pub(super) fn is_for_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Returns the HTTP status and reason for rejecting a call whose client could not read the gRPC outcome, such as one
-/// over HTTP/1. Such a call must not be executed.
+/// Returns the HTTP status and reason with which to reject a request that is not a valid gRPC call, such as one over
+/// HTTP/1. Such a request must not be executed, because its client could not read the outcome.
 fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
     let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     if head.version < Version::HTTP_2 {

@@ -82,8 +82,9 @@ impl Step {
     }
 }
 
-/// Returns the keyspace name from a gRPC message, or `default` if the name is empty. An overlong name normally fails
-/// only its own operation. It fails the whole call if it does not fit into the memory reserved for an operation.
+/// Returns the keyspace name from a gRPC message, or `default` if the name is empty. Fails the whole call if the name
+/// is too long for the memory reserved per operation. Other overlong names are accepted here, and later fail only their
+/// own operation.
 pub(super) fn keyspace_of(name: String) -> Result<String, Problem> {
     match name.len() {
         0 => Ok("default".to_owned()),
@@ -103,8 +104,8 @@ fn is_register(client: &rondo_client::Client, keyspace: &str) -> bool {
     policy_of(client, keyspace.as_bytes()) == Some(ConflictPolicy::Register)
 }
 
-/// Returns the precondition and the causal context of a write. In a register keyspace, a context without `only_if`
-/// implies the precondition that the key is unchanged.
+/// Returns the precondition and the causal context of a write. A write to a register keyspace that has a context but no
+/// `only_if` gets an implicit precondition: the key must be unchanged since that context was read.
 fn condition_of(
     only_if: Option<messages::Condition>,
     seen: Bytes,

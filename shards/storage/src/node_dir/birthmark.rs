@@ -21,8 +21,8 @@ use std::time::UNIX_EPOCH;
 
 /// The sysfs directory that lists block devices by number.
 const BLOCK_DEVICES: &str = "/sys/dev/block";
-/// The sysfs attributes that identify a block device permanently, the most precise first: a device-mapper volume, the
-/// file behind a loop device, an array, and the ID assigned by the disk's maker or a cloud.
+/// The sysfs attributes that identify a block device permanently, the most precise first. They name a device-mapper
+/// volume, the file behind a loop device, a RAID array, or the ID that the disk's maker or a cloud provider assigned.
 const NAMES: [&str; 7] = ["dm/uuid", "loop/backing_file", "md/uuid", "wwid", "device/wwid", "serial", "device/serial"];
 
 /// The file metadata that distinguishes a file from a copy of it.
@@ -50,8 +50,8 @@ impl Birthmark {
         Ok(Birthmark { device, inode: metadata.ino(), born, disk })
     }
 
-    /// True if this birthmark (inode, creation time and disk) and `written` identify the same file, rather than a file
-    /// and its copy.
+    /// True if `self` and the saved metadata `written` identify the same file, rather than a file and its copy.
+    /// Compares the inode, the creation time and the disk.
     pub(super) fn is_of(&self, written: &Birthmark) -> bool {
         let is_on_its_disk = self.device == written.device || (self.disk.is_some() && self.disk == written.disk);
         (self.inode, self.born) == (written.inode, written.born) && is_on_its_disk

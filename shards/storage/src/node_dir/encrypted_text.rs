@@ -9,7 +9,7 @@ use crate::error::DirectoryError;
 /// The prefix that marks a text as encrypted. AES key wrap is deterministic, so the same bytes always give the same
 /// text.
 const SEALED: &str = "aes-kwp ";
-/// The purpose label with which the encryption key is derived from the cluster key.
+/// The label used to derive this module's encryption key from the cluster key.
 const PURPOSE: &str = "rondo topology";
 
 pub(super) fn to_text(bytes: &[u8], keyring: &Keyring) -> String {

@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 const BLOCK_BYTES: u64 = 512;
 /// Name prefixes of the subdirectories of a data directory whose files are encrypted.
 const PARTS: [&str; 2] = ["layout-", "set-aside"];
-/// Names in a shard's directory that are never encrypted: the engines' directories, and the file that tests the disk.
+/// The names of entries in a shard's directory that are never encrypted: the directories of the storage engines, and
+/// the probe file that tests the disk.
 const PLAIN: [&str; 3] = [CATALOGUE_DIR, "index-", "probe"];
 
 /// Checks that `keyring` has the keys of all files in a data directory. Changes nothing.

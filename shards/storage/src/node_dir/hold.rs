@@ -25,7 +25,7 @@ pub struct Hold {
     lock: Mutex<Option<File>>,
 }
 
-/// The result of checking the lock.
+/// The result of checking whether this process still holds the lock on its data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HoldState {
     /// This process still holds the lock.

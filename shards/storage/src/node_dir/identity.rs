@@ -35,8 +35,8 @@ pub struct Identity {
     pub engine: Engine,
     /// The number of leading token bits that select a virtual node, so the ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
-    /// The number of the current layout, whose directory `layout-%04` holds the shards. Changing the shard count builds
-    /// the next layout alongside it.
+    /// The number of the current layout (set of shard directories). Layout 1 is stored in the directory `layout-0001`,
+    /// and so on. Changing the shard count builds the next layout alongside the current one.
     pub layout: u32,
 }
 
@@ -110,7 +110,7 @@ impl Identity {
 }
 
 impl FoundIdentity {
-    /// Sets damaged files aside, and returns notices for the operator.
+    /// Quarantines damaged copies of the identity file, and returns notices for the operator.
     pub(super) fn tidy(&self, directory: &Path, unix_seconds: u64) -> Result<Vec<String>, DirectoryError> {
         let aside = run_ready(self.files.set_bad_aside(&disk(directory)?, unix_seconds))
             .map_err(DirectoryError::within(directory))?;

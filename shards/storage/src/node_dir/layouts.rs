@@ -1,5 +1,5 @@
-//! Manages the shard directories, `layout-%04/shard-%03`. A layout is one division of the data into shards; only the
-//! one named in the identity file is valid.
+//! Manages the shard directories, such as `layout-0001/shard-000`. A *layout* is one division of the data into shards.
+//! Only the layout named in the identity file is valid.
 
 use super::NodeDir;
 use crate::error::{DirectoryError, sync_directory};

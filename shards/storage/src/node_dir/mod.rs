@@ -27,7 +27,7 @@ use crate::sorted_store::Engine;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Describes the node that opens a data directory.
+/// The settings of the node that opens a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeDirOptions {
     pub cluster_id: u128,
@@ -113,7 +113,8 @@ impl NodeDir {
         held.open_as(identity, unix_seconds)
     }
 
-    /// The identity of the owning node, with the incarnation to use.
+    /// Returns the identity of the node that owns the directory, including the incarnation number that the node must
+    /// currently use.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -170,7 +171,7 @@ impl NodeDir {
     }
 }
 
-/// A directory that is locked and checked, but not yet modified.
+/// A data directory that has been locked and checked, but not yet modified.
 struct Held {
     path: PathBuf,
     hold: Hold,
@@ -189,7 +190,8 @@ impl Held {
         Ok(Held { path, hold, keyring: keyring.clone(), found, notices })
     }
 
-    /// Completes the opening: writes `identity`, and rewraps encrypted files under the first cluster key.
+    /// Finishes opening the data directory. Writes the identity file, and re-encrypts the per-file keys under the first
+    /// cluster key.
     fn open_as(mut self, identity: Identity, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
         let mut may_stay_clean = false;
         if let Some(found) = &self.found {
@@ -204,8 +206,8 @@ impl Held {
     }
 }
 
-/// Returns the next incarnation number: greater than the previous one, and at least the current Unix time. The time
-/// bound keeps a lost or restored directory from reusing an old number.
+/// Returns the next incarnation number: greater than the previous one, `found`, and at least the current Unix time.
+/// Using the time keeps a lost or restored directory from reusing an old number.
 fn next_incarnation(found: u32, unix_seconds: u64) -> u32 {
     let clock = u32::try_from(unix_seconds).unwrap_or(u32::MAX);
     clock.max(found.saturating_add(1))

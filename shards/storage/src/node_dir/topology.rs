@@ -23,12 +23,12 @@ const FILE: MirroredFile = MirroredFile {
     growth_bytes: Some(GROWTH_BYTES),
 };
 
-/// The file that stores the data directory's ID until the topology contains it. The directory thus keeps its ID if the
-/// node crashes while it joins.
+/// The file that stores the data directory's ID until the cluster topology records it. With this file, the directory
+/// keeps its ID if the node crashes while joining a cluster.
 pub(super) const DISK: MirroredFile = MirroredFile { format: CheckedJson::new("disk", 1), growth_bytes: Some(0) };
 
-/// Returns the ID of a data directory that belongs to no cluster yet. If the directory has no ID, stores and returns
-/// `drawn`. Creates the directory if necessary.
+/// Returns the ID of a data directory that belongs to no cluster yet. If the directory has no ID, the random number
+/// `drawn` is stored as its ID. Creates the directory if necessary.
 pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     let path = place::resolve(path)?.map_or_else(|| place::create(path), Ok)?;
     place::check_permissions(&path)?;

@@ -77,8 +77,8 @@ pub(super) async fn open<D: Disk>(
     Ok(directory)
 }
 
-/// Durably records the sorted store's data losses as wounds, and then clears them in the store. If the store ends at a
-/// lower LSN than the manifest says, its newest records count as lost.
+/// Durably adds the sorted store's data losses to the shard's list of wounds (ranges with lost data), and then clears
+/// them in the store. If the store ends at a lower LSN than the manifest says, its newest records count as lost.
 async fn take_losses<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,

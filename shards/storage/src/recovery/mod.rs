@@ -5,9 +5,12 @@
 //!                                            └─ damaged ─► keep the good records around it; the others become wounds
 //! no damage ──► continue as it is          damage ──► everything into the sorted store, wounds, manifest, bad files set aside
 //! ```
+//! Recovery reads the manifest and the list of *wounds* (ranges with lost data), and then replays the log segments into
+//! the memtable. If the log is damaged, the intact records are written to the sorted store, and the bad files are
+//! quarantined.
+//!
 //! No acknowledged record is lost silently. A torn batch at the end of the log is cut off, but was never acknowledged.
-//! Everything else that is missing is recorded as a wound (a range with lost data). Recovery is idempotent: after a
-//! crash it simply runs again.
+//! Everything else that is missing is recorded as a wound. Recovery is idempotent: after a crash it simply runs again.
 
 mod directory;
 mod losses;
@@ -38,7 +41,8 @@ pub struct RecoverOptions {
     pub unix_seconds: u64,
     /// The ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
-    /// True if no other node can hold data for this shard, so that a new, empty directory is missing no data.
+    /// True if no other node can hold data for this shard. A new, empty directory then counts as complete, rather than
+    /// as missing data.
     pub lacks_nothing: bool,
     pub store: StoreLimits,
     pub wal: WalLimits,
@@ -64,28 +68,31 @@ pub struct RecoveryReport {
     /// True if the directory was empty, so that the shard is new.
     pub is_fresh: bool,
     pub segments: usize,
-    /// Records replayed into the memtable.
+    /// The number of log records replayed into the memtable.
     pub records_replayed: u64,
-    /// Records skipped because the sorted store has them.
+    /// The number of log records skipped because the sorted store already has them.
     pub records_skipped: u64,
-    /// Records written to the sorted store because the memtable was full or the log damaged.
+    /// The number of log records written directly to the sorted store, because the memtable was full or the log was
+    /// damaged.
     pub records_checkpointed: u64,
-    /// Lost records that were acknowledged, or may have been. Some of their keys may have later records.
+    /// The number of lost log records that were, or may have been, acknowledged. It includes records whose keys were
+    /// written again later.
     pub records_lost: u64,
     /// Where the log's torn end was cut off: path, byte offset, reason.
     pub torn_tail: Option<(String, u64, String)>,
-    /// Segments removed because they were not needed or had no good batch.
+    /// The number of log segments removed because they were not needed or had no intact batch.
     pub segments_removed: usize,
     /// The data losses found during this recovery.
     pub wounds: Vec<Wound>,
     /// Files and directories that were set aside: the new path and the reason.
     pub set_aside: Vec<(String, String)>,
-    /// Damage that was repaired without loss, as text.
+    /// Descriptions of the damage that was repaired without losing data.
     pub repaired: Vec<String>,
 }
 
 impl RecoveryReport {
-    /// True if acknowledged data was lost. The node then needs a new incarnation, even after a clean stop.
+    /// True if recovery found that acknowledged data was lost. The node then needs a new incarnation number, even after
+    /// a clean stop, so that it never reuses a version ID.
     pub fn has_lost(&self) -> bool {
         self.records_lost > 0 || !self.wounds.is_empty()
     }
@@ -94,7 +101,7 @@ impl RecoveryReport {
 #[derive(Debug)]
 pub struct Recovered {
     pub store: ShardStore,
-    /// Where the log continues: `WalWriter::resume(disk, position, limits)`.
+    /// The position at which the log continues. Pass it to `WalWriter::resume`.
     pub position: WalPosition,
     pub manifest: Manifest,
     pub report: RecoveryReport,

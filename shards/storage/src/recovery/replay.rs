@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(super) struct Replay<'a> {
     pub(super) sorted: &'a mut dyn SortedStore,
     pub(super) store: ShardStore,
-    /// The next LSN that is neither replayed nor counted as lost.
+    /// The lowest LSN that has been neither replayed nor counted as lost.
     next: Lsn,
     upto: Lsn,
     /// A lower bound for the log's last durable LSN, from the manifest.
@@ -30,7 +30,8 @@ pub(super) struct Replay<'a> {
     is_sealed: bool,
     /// The first LSN of each unusable segment file.
     unusable: Vec<Lsn>,
-    /// The last LSN and the HLC bound of the memtables that the replay has written to the sorted store, if any.
+    /// The last LSN that the replay has written to the sorted store, and the upper bound of the hybrid logical clock at
+    /// that LSN. `None` if the replay has written nothing there.
     pub(super) spilled: Option<(Lsn, u64)>,
     pub(super) losses: Losses,
     /// True if the log is damaged, even if no record is missing.
@@ -64,7 +65,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Checks that the oldest segment that the manifest names exists.
+    /// Starts the replay by checking for the oldest log segment that the manifest requires. If that segment is missing,
+    /// the log counts as damaged.
     pub(super) fn begin(&mut self, on_disk: &FoundSegments, manifest: &Manifest) {
         let first = manifest.first_segment;
         let is_there = on_disk.live.iter().any(|live| live.header.first_lsn == first);
@@ -115,7 +117,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Replays the intact records that follow a damaged part.
+    /// Replays the intact records that follow a damaged part of a log segment.
     fn salvage(&mut self, live: &mut Live, reader: &SegmentReader<'_>, end: SegmentEnd, limit: Lsn, is_short: bool) {
         let what = match &end {
             _ if live.has_holes => live.fault.as_ref().map(|fault| fault.what.clone()).unwrap_or_default(),
@@ -160,7 +162,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// True if there may have been more batches after the last good one.
+    /// True if the log segment may have held more batches after its last intact one.
     fn may_have_gone_on(&self, reader: &SegmentReader<'_>, behind: usize) -> bool {
         let is_exact = self.is_sealed && self.next == self.end.next();
         // An all-zero page after the last good batch proves that no batch followed, because a batch starts with
@@ -196,7 +198,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Marks all records up to `last` that are not accounted for as lost.
+    /// Marks the log records up to LSN `last` as lost, except those already replayed or counted as lost.
     fn lose_to(&mut self, last: Lsn, cause: WoundCause, what: &str) {
         if self.next <= last {
             self.losses.lose_range(self.next, last, cause, what);

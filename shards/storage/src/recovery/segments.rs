@@ -11,8 +11,8 @@ use crate::record::Lsn;
 use crate::wal::{DATA_AT, NEW_PATH, SPARE_PATH, SegmentEnd, SegmentHeader, SegmentId, SegmentReader, WAL_DIR};
 use std::io;
 
-/// The filler byte for pages that the disk cannot read. No header or batch begins with it, and it does not look like
-/// unwritten space either.
+/// The byte that fills in for log pages that the disk cannot read. It cannot be mistaken for the start of a header or a
+/// batch, or for unwritten space.
 const HOLE: u8 = 0xFF;
 
 /// Why a segment file is set aside (quarantined): a short reason that becomes part of its new name, and a description
@@ -39,7 +39,8 @@ pub(super) struct Live {
 /// The segments found in the log's directory.
 #[derive(Debug, Default)]
 pub(super) struct FoundSegments {
-    /// The segments to replay, sorted by first LSN, and then by the attempt number in their IDs.
+    /// The log segments to replay, sorted by first LSN. Segments with the same first LSN are in the order in which they
+    /// were started.
     pub(super) live: Vec<Live>,
     /// Files that have the name of a segment but no usable header.
     pub(super) unusable: Vec<(SegmentId, Fault)>,
@@ -98,8 +99,9 @@ pub(super) async fn find<D: Disk>(
     Ok(on_disk)
 }
 
-/// Removes trailing log segments that contain no complete batch, which makes the records that they would have
-/// superseded valid again. Returns the content of the last remaining segment, if it had to be read.
+/// Removes trailing log segments that contain no complete batch. A segment overrides any records of earlier segments
+/// from its first LSN on, so removing it makes those records valid again. Returns the content of the last remaining
+/// segment, if it had to be read.
 pub(super) async fn drop_empty_end<D: Disk>(
     disk: &D,
     on_disk: &mut FoundSegments,

@@ -1,30 +1,31 @@
-//! Size-tiered compaction by token range: selects the runs and ranges to merge next. The choice depends only on the
-//! runs' names and sizes, and needs no I/O.
+//! Size-tiered compaction by token range: selects the runs (sorted files) and ranges to merge next. The choice depends
+//! only on the runs' names and sizes, and needs no I/O.
 //!
-//! The runs that overlap a range form *layers*: groups of runs with overlapping positions (age ranks). A merge takes
-//! neighbouring layers, and covers the token range of its newest input. It never takes part of a wider, newer run,
-//! because the rest of that run would then be merged at a different time in each range, which multiplies the number of
-//! files.
+//! The runs that overlap a token range are grouped by age into *layers*: runs whose age ranges overlap form one layer.
+//! A merge takes neighbouring layers, and covers the token range of its newest input. It never takes only a part of a
+//! wider, newer run. The other parts of that run would then be merged at different times, which would multiply the
+//! number of files.
 
 use super::name::{Area, Tokens};
 use super::usage::Weight;
 use crate::limits::RunLimits;
 use std::collections::BTreeSet;
 
-/// The most input runs of a merge that may overlap at one token: each needs two read buffers.
+/// The maximum number of a merge's input runs that can cover the same token. It limits memory, because each of them
+/// needs two read buffers.
 const INPUTS_MAX: usize = 64;
 /// The minimum number of bytes that rewriting a run must free to be worthwhile on a full disk.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
-/// The maximum number of bytes that compaction rewrites per byte freed on a full disk, that is, a gigabyte to free four
-/// megabytes.
+/// The maximum number of bytes that compaction rewrites to free one byte on a full disk. At this limit it rewrites a
+/// gigabyte to free four megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
 
 /// A token range in which a run (sorted file) is live, that is, has not been replaced by a merge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
-    /// The run's position range (its age), and the token range in which the run is live.
+    /// The range of checkpoints whose data the run holds, and the token range in which no merge has replaced the run.
     pub(super) area: Area,
-    /// The index of the run, passed to the `weigh` function.
+    /// The index that identifies the run (sorted file). The `weigh` callback takes it to look up the run's size.
     pub(super) run: usize,
     /// True if a merge has already replaced other token ranges of the run.
     pub(super) is_remainder: bool,
@@ -39,9 +40,9 @@ pub(super) struct Segment {
 pub(super) enum Reason {
     /// The input runs hold no live data in the merged range.
     Spent,
-    /// The range has many runs of similar size, or a lot of superseded or expired data.
+    /// The merged token range has many runs of similar size, or a lot of superseded or expired data.
     Tier,
-    /// The range has too many runs, though not of similar size.
+    /// The merged token range has too many runs, though not of similar size.
     Crowded,
     /// The disk is full, and the merge frees space.
     FullDisk,
@@ -62,10 +63,10 @@ struct Layer {
     first: u32,
     last: u32,
     weight: Weight,
-    /// The maximum number of this layer's runs that overlap at any one token.
+    /// The maximum number of runs in this layer (group of runs of the same age) that cover any one token.
     depth: usize,
-    /// The layer's only run segment, if it covers exactly the token range being examined. Only a layer that has one can
-    /// be the newest input of a merge.
+    /// Set if this layer (group of runs of the same age) is a single run that is live in exactly the token range being
+    /// examined. Only such a layer can be the newest input of a merge.
     own: Option<Segment>,
 }
 
@@ -112,7 +113,7 @@ pub(super) fn due_merges(
     merges
 }
 
-/// The sort key for merges with the same reason: the lowest cost runs first.
+/// Returns the cost of a merge. Among merges that are due for the same reason, the one with the lowest cost runs first.
 fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     match reason {
         // Merge the lowest tier first, because checkpoints constantly add runs to it.
@@ -124,8 +125,8 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     }
 }
 
-/// Groups the runs that overlap `tokens` into layers, oldest first. A layer is a group of runs whose positions (age
-/// ranks) overlap.
+/// Groups the runs that overlap `tokens` into layers, oldest first. Each run holds the data of a range of checkpoints,
+/// and runs whose checkpoint ranges overlap form one layer.
 fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
     let mut within: Vec<&Segment> =
         segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
@@ -152,9 +153,11 @@ fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens)
     layers
 }
 
-/// Selects layers of similar size for a tiered merge: the longest series of the newest layers of `stack` that has
-/// enough runs, and in which no layer is much larger than the others. As a result, a record is rewritten once for each
-/// ninefold growth of its run.
+/// Selects the inputs of a size-tiered merge from `stack`, a list of layers (groups of runs of the same age). It takes
+/// as many of the newest layers as possible, provided that they have enough runs and that none is much larger than the
+/// others.
+///
+/// With this rule, a record is rewritten once each time its run grows ninefold.
 fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
     // Tolerate less even input sizes for a merge that has already begun, so that it continues.
     let growth = (limits.runs_merged * if is_remainder { 2 } else { 3 }).div_ceil(4).max(2) as u64;
@@ -172,8 +175,9 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     window
 }
 
-/// Selects layers to merge in order to reclaim garbage: the newest layers of `stack` that are each at least 25 %
-/// garbage. The merge is due only if one of them is half garbage, or about a third of the whole stack is.
+/// Selects the inputs of a merge that reclaims garbage from `stack`, a list of layers (groups of runs of the same age).
+/// It takes the newest layers that are each at least 25 % garbage. Returns them only if one of them is half garbage, or
+/// if about a third of the whole stack is garbage.
 fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;

@@ -4,6 +4,8 @@
 //! ```text
 //! free what readers have left ─► filters and fences ─► counts of replaced records ─► choose ─► one piece ─► place it
 //! ```
+//! A step first frees the replaced runs that readers have released. Next it updates the runs' in-memory indexes and
+//! their estimates of superseded bytes. Then it chooses a merge, writes one output run and publishes it.
 
 use super::RunDisk;
 use super::choice::{Merge, Reason, Segment, due_merges};
@@ -22,7 +24,8 @@ pub enum Compacted {
     /// One output run was written. More compaction may be due.
     Piece,
     Idle,
-    /// No merge can run now, but readers still use replaced runs whose space can be freed when they finish.
+    /// No merge can run now. Some replaced runs are still being read, and their disk space can be freed once those
+    /// readers finish.
     AwaitsReaders,
     /// A merge is due, but there is not enough disk space for it.
     NoRoom,
@@ -102,7 +105,8 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>) -> Vec<Segment> {
     segments
 }
 
-/// Estimates the output size of a merge: its live records, plus summary bytes in the same proportion as in the inputs.
+/// Estimates the output size of a merge, in bytes. This is the size of the live input records plus their key index,
+/// assuming the same ratio of index to records as in the inputs.
 fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge) -> u64 {
     let footers = || run_set.within(merge.area).map(|part| *part.run.footer());
     let (all, records): (u64, u64) =

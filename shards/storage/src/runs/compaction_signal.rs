@@ -17,8 +17,8 @@ const MEASURED_BYTES_MIN: u64 = 8 << 20;
 pub(crate) struct CompactionSignal {
     state: Mutex<State>,
     changed: Condvar,
-    /// A flag set by each get that reads from the disk. `None` if compaction has no thread of its own, and so never
-    /// pauses.
+    /// A flag that each get sets when it reads from the disk, so that compaction pauses longer. `None` if compaction
+    /// has no thread of its own, in which case it never pauses.
     was_read: Option<Arc<AtomicBool>>,
 }
 

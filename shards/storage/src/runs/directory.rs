@@ -1,4 +1,4 @@
-//! The directory of a store: finds the live runs, and removes obsolete files.
+//! Manages the directory of a sorted store: finds the live runs (sorted files), and removes obsolete files.
 
 use super::RunDisk;
 use super::index_files::run_of_index_file;
@@ -27,8 +27,8 @@ fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Toke
     names.into_iter().zip(live).filter(|(_, live)| !live.is_empty()).collect()
 }
 
-/// Opens a consistent snapshot of the runs, even while another process or thread changes the directory. The open runs
-/// stay readable, and no holes are punched into them.
+/// Opens a consistent snapshot of a store's runs (sorted files), even while another process or thread changes the
+/// directory. While the runs are open they stay readable, and compaction does not punch holes into their files.
 pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     let (mut open, mut names) = (BTreeMap::new(), standing(disk)?);
     loop {

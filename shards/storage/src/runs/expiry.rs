@@ -1,12 +1,11 @@
-//! A histogram of a run's purgeable bytes by purge time. With it, a few long-lived values cannot hide many expired ones
-//! from compaction.
+//! A histogram of how many bytes of a run (sorted file) can be purged at which time. It lets compaction notice many
+//! expired values even if the run also holds a few long-lived ones.
 
 /// The maximum number of buckets in a histogram of purge times. Each bucket holds about the same number of bytes, so at
 /// most 1/64 of the purgeable bytes is noticed late.
 pub(super) const BUCKETS_MAX: usize = 64;
 
-/// A histogram bucket: the cumulative number of objects and bytes that can be purged once the purge horizon reaches
-/// `at`.
+/// A bucket of the purge-time histogram: the total number of objects and bytes whose purge time is at or before `at`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Bucket {
     pub(super) at: u64,
@@ -33,7 +32,7 @@ impl Expiry {
         Expiry(buckets)
     }
 
-    /// A lower bound for the objects and bytes that may be purged at `horizon`.
+    /// Returns a lower bound for the number of objects and bytes whose purge time is at or before `horizon`.
     pub(super) fn due(&self, horizon: u64) -> Bucket {
         self.0.iter().take_while(|bucket| bucket.at <= horizon).last().copied().unwrap_or_default()
     }

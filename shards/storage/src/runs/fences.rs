@@ -17,8 +17,8 @@ pub(super) const FENCE_BYTES: usize = size_of::<Fence>();
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Fence {
-    /// A 32-bit prefix of a token, relative to the run's token range. Records before `offset` have a lower prefix; all
-    /// others have this prefix or a higher one.
+    /// The search key of this sparse index entry: a 32-bit prefix of a token, relative to the run's token range.
+    /// Records before `offset` have a lower prefix. Records from `offset` on have this prefix or a higher one.
     pub(super) key: u32,
     pub(super) offset: u32,
 }
@@ -80,7 +80,8 @@ impl Fences {
         size_of_val(&*self.fences)
     }
 
-    /// Returns a copy of the index that is halved `thinning` times in total.
+    /// Returns a smaller copy of the sparse index. Every second entry is dropped repeatedly, until the index has been
+    /// halved `thinning` times in total.
     pub(super) fn thinned(&self, thinning: u8) -> Fences {
         if thinning == self.thinning {
             return self.clone();
@@ -119,7 +120,8 @@ impl FenceBuilder {
         self.previous = Some((key, spot.offset + u64::from(spot.bytes)));
     }
 
-    /// Skips records whose summary entries are unknown. The previous fence (sparse index entry) then covers them.
+    /// Tells the builder that some records are skipped because their keys are unknown. The previous sparse index entry
+    /// then covers those records too.
     pub(super) fn skip(&mut self) {
         self.last();
         self.previous = None;

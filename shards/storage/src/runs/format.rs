@@ -3,9 +3,12 @@
 //! ```text
 //! footer │ records … │ summary: the entries, by stretch │ directory │ directory │ footer
 //! ```
-//! A *stretch* is a group of keys that are neighbours on the ring. For each stretch, the directory holds the offsets of
-//! its records and of its summary entries, and a checksum of the entries. Each part begins on a new page, so that the
-//! loss of one page never affects both records and their entries, or both copies of a part.
+//! The *summary* is the run's key index, with one entry per record. It is divided into *stretches*: blocks of keys that
+//! are neighbours on the ring. For each stretch, the *directory* holds the offsets of its records and of its summary
+//! entries, and a checksum of the entries.
+//!
+//! The directory and the footer are stored twice. Each part begins on a new page, so that the loss of one page never
+//! affects both records and their entries, or both copies of a part.
 
 use super::record::{Entry, damaged};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
@@ -23,13 +26,13 @@ const STRETCH_BYTES: usize = 40;
 /// The footer of a run file: its metadata and the offsets of its sections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footer {
-    /// The store's last LSN before (`since`) and after (`upto`) this run was added.
+    /// The store's last LSN just before this run was added. The next field, `upto`, is the last LSN just after.
     pub(crate) since: Lsn,
     pub(crate) upto: Lsn,
-    /// Offsets of the summary and the directory.
+    /// The file offset of the run's summary (key index). `directory_at` is the offset of its block directory.
     pub(super) summary_at: u64,
     pub(super) directory_at: u64,
-    /// Number of rows in the directory, and its checksum.
+    /// The number of rows in the run's block directory. `directory_crc` is the directory's checksum.
     pub(super) stretches: u32,
     pub(super) directory_crc: u32,
     pub(crate) purgeable: Purgeable,
@@ -129,8 +132,8 @@ impl Stretch {
     }
 }
 
-/// A hash that distinguishes a run from all others, even from a later one with the same name: it depends on all keys
-/// and objects.
+/// Computes a hash that identifies a run. It depends on all keys and objects, so it differs even from that of a later
+/// run with the same name.
 pub(super) fn identity_of(footer: &Footer, directory: &[u8]) -> u64 {
     let mut identity = Xxh3::new();
     identity.update(&footer.encode());
@@ -148,7 +151,7 @@ pub(super) fn decode_directory(footer: &Footer, bytes: &[u8]) -> Option<Vec<Stre
     is_it.then(|| bytes.chunks(STRETCH_BYTES).map(Stretch::decode).collect())
 }
 
-/// Appends an entry to a summary.
+/// Appends the entry of `key` to `summary`, the encoded key index of a run.
 pub(super) fn write_entry(summary: &mut Vec<u8>, key: &[u8], entry: &Entry) {
     summary.extend_from_slice(&(key.len() as u16).to_le_bytes());
     summary.extend_from_slice(key);

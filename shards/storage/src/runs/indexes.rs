@@ -17,8 +17,8 @@ use crate::sorted_store::token_at;
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
-    /// Plans which filters and sparse indexes each run keeps in memory, within `bytes_max`. The runs' directories
-    /// always stay in memory.
+    /// Plans which Bloom filters and sparse indexes each run keeps in memory, within `bytes_max` bytes. The runs' block
+    /// directories always stay in memory.
     fn residency(&self, bytes_max: usize) -> Vec<Residency> {
         let need = |part: &Part<D>| {
             let (filter, fences) = part.run.index_bytes();
@@ -30,8 +30,8 @@ impl<D: RunDisk> RunSet<D> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Loads or drops the filter and fences of each run to fit the memory limit. Missing ones are rebuilt only if
-    /// `may_build` is set.
+    /// Loads or drops the Bloom filter and sparse index of each run to fit the memory limit. Missing ones are rebuilt
+    /// only if `may_build` is set.
     pub(super) fn fit_indexes(&self, may_build: bool) -> io::Result<()> {
         let run_set = self.run_set();
         let (mut changed, mut outcome) = (Vec::new(), Ok(()));
@@ -65,8 +65,8 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Loads the filter and fences of a run as far as `wanted` requires. The returned flag is true if they had to be
-    /// rebuilt from the run's summary.
+    /// Loads those of a run's indexes (Bloom filter and sparse index) that `wanted` selects. The returned flag is true
+    /// if they had to be rebuilt from the run's keys.
     fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
         let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
         let mut filter = match wanted.has_filter {
@@ -95,16 +95,17 @@ impl<D: RunDisk> StoreState<D> {
         Ok((RunIndex { filter, fences, is_filter_dropped: !wanted.has_filter }, is_built))
     }
 
-    /// Calls `write` to save an index file, unless the disk is full and merges need the space more. The next startup
-    /// rebuilds a skipped file.
+    /// Calls `write` to save an index file. Does nothing on a full disk, where compaction needs the remaining space.
+    /// The next startup rebuilds a skipped file.
     pub(super) fn write_index_file(&self, write: impl FnOnce(&D)) {
         if !self.is_full() {
             write(&self.disk);
         }
     }
 
-    /// Builds a run's Bloom filter and outline (sparse index and purge times) from its summary. Both also cover the
-    /// keys of other shards, so that they stay valid for those shards' hard links to the files.
+    /// Builds a run's Bloom filter and outline (sparse index and purge times) from the run's key index. After a change
+    /// of the shard count, several shards can share these files through hard links, so both also cover the keys of the
+    /// other shards.
     fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
         let run = &*part.run;
         let mut filter = FilterBuilder::default();

@@ -9,9 +9,10 @@
 //!    1  │ piece   │ piece    │ empty run  │ piece   │
 //!       0 ──────────────── tokens ───────────────► max
 //! ```
-//! A run's *positions* order it by age: a higher position is newer. The token boundaries of all runs cut the ring into
-//! *columns*. The live runs of a column form its *stack*. A key's current record is the one in the newest run of its
-//! stack that has the key.
+//! Each box in the diagram is a run, which covers a range of tokens and a range of *positions*. Positions order runs by
+//! age: each checkpoint takes the next higher one, and a merge's output takes those of its inputs. The token boundaries
+//! of all runs cut the ring into *columns*. The live runs of a column form its *stack*. A key's current record is the
+//! one in the newest run of its stack that has the key.
 //!
 //! A merge of a large range cannot replace its inputs in one step: that would need as much free space as the inputs
 //! take, and would block all other merges for minutes. So it writes its output as several files (*pieces*) in ring
@@ -20,7 +21,7 @@
 //!
 //! Invariants:
 //!
-//! 1. In a column, a run is replaced by a run with a higher number that has all of its positions.
+//! 1. In a column, a run is replaced by a run with a higher sequence number that has all of its positions.
 //! 2. The positions of a stack do not overlap. A merge therefore takes whole runs of each column, and is discarded if
 //!    they change before its output is installed.
 //! 3. Each stack has all positions from 1 to the last one, even where the shard stores no key. A missing position means
@@ -82,7 +83,7 @@ impl Layout {
         self.stacks.iter().map(Vec::len).max().unwrap_or(0)
     }
 
-    /// For each of the `runs` runs, the token ranges in which it is live, ascending.
+    /// Returns, for each run, the token ranges in which it is live, in ascending order. `runs` is the number of runs.
     pub(super) fn live(&self, runs: usize) -> Vec<Vec<Tokens>> {
         let mut live = vec![Vec::<Tokens>::new(); runs];
         for (tokens, stack) in self.columns() {
@@ -97,8 +98,9 @@ impl Layout {
         live
     }
 
-    /// Finds the gaps left by lost runs: the areas (token range and positions) up to position `last` that no run
-    /// covers. Each comes with the index of the next newer run, if any.
+    /// Finds the gaps left by lost run files. A gap is a token range for which no run holds the data of some
+    /// checkpoints; `last` is the number of the newest checkpoint. Each gap is returned with the index of the next
+    /// newer run, if there is one.
     pub(super) fn gaps(&self, area_of: impl Fn(u32) -> Area, last: u32) -> Vec<(Area, Option<u32>)> {
         let mut gaps: Vec<(Area, Option<u32>)> = Vec::new();
         for (tokens, stack) in self.columns() {

@@ -15,15 +15,16 @@ use std::io;
 
 pub(super) struct Lookup<'a, D: RunDisk> {
     run_set: &'a RunSet<D>,
-    /// A cursor for each run that has been searched and whose token range extends to the last key looked up.
+    /// The read positions in the runs searched so far. A run's cursor is dropped once the lookups have moved past its
+    /// token range.
     cursors: Vec<Cursor>,
 }
 
 /// The read position in one run.
 struct Cursor {
-    /// The index of the run in its set.
+    /// The index of the run (sorted file) in the store's list of runs.
     run: usize,
-    /// The index of the loaded block (stretch) of the summary; `None` before the first read.
+    /// The number of the currently loaded block of the run's key index; `None` before the first read.
     stretch: Option<usize>,
     summary: Bytes,
     /// The offset of the next entry in `summary`.
@@ -53,8 +54,8 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
         Lookup { run_set, cursors: Vec::new() }
     }
 
-    /// Finds the newest entry of `key`, searching only the runs whose area (token range and positions) passes
-    /// `is_wanted`. Returns the entry with its run.
+    /// Finds the newest entry of `key`, and returns it with the run that holds it. Searches only the runs whose token
+    /// range and age `is_wanted` accepts.
     pub(super) fn find(
         &mut self,
         key: &[u8],

@@ -17,11 +17,12 @@ use std::io;
 /// Temporary name of the run that a merge writes.
 const NEW_MERGE: &str = "new-merge";
 
-/// Chooses the token at which an output run of a merge ends. Prefers round tokens, such as the borders of virtual
-/// nodes, so that later merges split at the same tokens.
+/// Chooses the token at which an output run of a merge ends. Prefers boundaries aligned to a power of two, such as the
+/// borders of virtual nodes, so that later merges split at the same tokens.
 struct Cut {
     tokens: Tokens,
-    /// True once the end token has been chosen. A round token is chosen when the output run is half full.
+    /// True once the token at which the output run ends has been chosen. This happens when the run is half full, and
+    /// the choice is aligned to a power of two.
     is_planned: bool,
 }
 
@@ -114,8 +115,8 @@ pub(super) fn copy_record<D: RunDisk>(
     }
 }
 
-/// Returns the LSN range (`since`, `upto`) for a run that replaces the runs in `area`. These are the store's last LSN
-/// before and after the replaced runs were added.
+/// Returns the LSN range (`since`, `upto`) for the footer of a run that replaces the runs in `area`. `since` is the
+/// store's last LSN before those runs were added, and `upto` is its last LSN afterwards.
 pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();

@@ -43,7 +43,7 @@ pub(crate) struct Newest {
     source: usize,
 }
 
-/// The two read-ahead buffers of one run: for its summary and for its records.
+/// The two read-ahead buffers of one run (sorted file): one for its key index, and one for its records.
 type RunBuffers = (ReadAhead, ReadAhead);
 
 /// The read-ahead buffers of a merge, keyed by run number. The next page of a scan reuses them.
@@ -56,11 +56,13 @@ impl Buffers {
     }
 }
 
-/// How far a merge reads ahead in each run, in bytes. It never reads beyond the token range that it is in.
+/// How far a merge reads ahead in each run, in bytes. Read-ahead stops at the end of the token range currently being
+/// read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ahead {
     pub(super) bytes_max: usize,
-    /// The size of the first read of a run's summary. Sequential reads double from there.
+    /// The size in bytes of the first read of a run's summary (key index). Each further sequential read doubles in
+    /// size.
     pub(super) first_summary_bytes: usize,
     /// The size of the first read of a run's records.
     pub(super) first_record_bytes: usize,
@@ -84,20 +86,20 @@ type Head = (Reverse<(u128, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
-    /// The first token and the index of each reader that has not started yet, in descending order. Readers start
-    /// lazily, so that only runs that overlap the current token use memory.
+    /// The run readers that have not started yet, each as its first token and its index, in descending order. Readers
+    /// start lazily, so that only runs that overlap the current token use memory.
     waiting: Vec<(u128, usize)>,
     heads: BinaryHeap<Head>,
     /// The indexes of exhausted readers. Their buffers are freed after the caller has read the current record.
     ended: Vec<usize>,
     /// Token ranges in which neither the index entries nor the records are readable, so the merge misses some keys.
     pub(crate) gaps: Vec<Wound>,
-    /// Bytes of the records that were skipped in favour of a newer one.
+    /// The total size in bytes of the records that the merge skipped because their keys have newer records.
     pub(super) replaced_bytes: u64,
 }
 
 impl<D: RunDisk> Reader<D> {
-    /// Loads the summary of a stretch of `range`, and limits the read-ahead to that range.
+    /// Loads block number `stretch` of the run's key index, and limits the read-ahead to the token range `range`.
     fn load(&mut self, stretch: usize, range: Tokens) -> io::Result<()> {
         let (last, behind) = (self.stretches.end - 1, self.run.stretches().get(self.stretches.end));
         self.buffers.0.stop_at(behind.map(|behind| behind.summary_at));

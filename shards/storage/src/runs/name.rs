@@ -1,16 +1,23 @@
-//! The file name of a run, which encodes the token range and the positions that the run covers.
+//! The file name of a run (sorted file), which encodes the run's age and the token range that it covers.
 //!
 //! ```text
 //! run-FIRST-LAST-NUMBER[-BITS-OF-REST-UPTO][.FROM-TO]
 //! ```
-//! Positions order the runs by age. A checkpoint takes the next position for the whole ring, and a merge takes over the
-//! positions of its inputs for a range of tokens.
+//! All fields are hexadecimal numbers:
+//!
+//! - `FIRST` and `LAST` are the run's range of *positions*, which order the runs by age. A checkpoint takes the next
+//!   position for the whole ring. A merge takes over the positions of its inputs for a range of tokens.
+//! - `NUMBER` is the run's unique sequence number.
+//! - `BITS`, `OF`, `REST` and `UPTO` appear only if the run was written for another shard count. The ring has `2^BITS`
+//!   virtual nodes, and this shard owns those whose number modulo `OF` equals `REST`. `UPTO` is the store's last LSN
+//!   when it received the run.
+//! - `FROM` and `TO` are the first and the last token. They are omitted if the run covers the whole ring.
 
 use super::share::Share;
 use crate::record::Lsn;
 use core::fmt;
 
-/// Prefix of files that are being written.
+/// The name prefix of files that are still being written.
 pub(super) const NEW: &str = "new-";
 /// Prefix of the names of runs.
 pub(super) const PREFIX: &str = "run-";
@@ -29,7 +36,7 @@ impl Tokens {
         self.from <= token && token <= self.to
     }
 
-    /// The intersection; `None` if it is empty.
+    /// Returns the intersection of two token ranges, or `None` if they do not overlap.
     pub(crate) fn and(self, other: Tokens) -> Option<Tokens> {
         let (from, to) = (self.from.max(other.from), self.to.min(other.to));
         (from <= to).then_some(Tokens { from, to })
@@ -47,17 +54,19 @@ impl Tokens {
     }
 }
 
-/// The extent of a run or merge: a range of positions (checkpoints in order of age) and a range of tokens.
+/// The extent of a run or merge in age and on the ring: a range of checkpoint numbers (*positions*) and a range of
+/// tokens.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Area {
-    /// The oldest position covered. Positions order runs by age, and start at 1.
+    /// The number (*position*) of the oldest checkpoint covered. Positions start at 1, and order the runs by age.
     pub(crate) first: u32,
     pub(crate) last: u32,
     pub(crate) tokens: Tokens,
 }
 
 impl Area {
-    /// The area of a checkpoint's run: a single position over the whole ring.
+    /// Returns the extent of the run that checkpoint number `position` writes: that one checkpoint, over the whole
+    /// ring.
     pub(crate) fn at(position: u32) -> Area {
         Area { first: position, last: position, tokens: Tokens::ALL }
     }
@@ -66,20 +75,20 @@ impl Area {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RunName {
     pub(crate) area: Area,
-    /// The run's sequence number, unique in its store. Where the areas of two runs overlap, the one with the higher
-    /// number wins.
+    /// The run's sequence number, unique in its store. Where two runs cover the same tokens and checkpoints, the one
+    /// with the higher number replaces the other.
     pub(crate) number: u32,
     /// The part of the run that belongs to this shard, if the run was written for another shard count; otherwise
     /// `None`.
     pub(crate) shared: Option<Shared>,
 }
 
-/// The valid part of a run that is shared with other shards.
+/// Describes which part of a run (sorted file) belongs to this shard, when several shards share the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shared {
     pub(crate) share: Share,
-    /// The store's last LSN when it received the shared run. Replaces the footer's value, which refers to the original
-    /// set of runs.
+    /// The store's last LSN when it received the shared run. It overrides the LSN in the run's footer, which refers to
+    /// the store that wrote the run.
     pub(crate) upto: Lsn,
 }
 
@@ -95,7 +104,8 @@ impl fmt::Display for RunName {
 }
 
 impl RunName {
-    /// The name of a run that covers the whole ring, with `position` as both its position and its sequence number.
+    /// Returns the name of a run that covers the whole ring. `position` serves both as its rank in age order and as its
+    /// sequence number.
     pub(crate) fn at(position: u32) -> RunName {
         RunName { area: Area::at(position), number: position, shared: None }
     }

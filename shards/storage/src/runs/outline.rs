@@ -47,10 +47,10 @@ impl Outline {
         Some(HEAD_BYTES + usize::from(u16_at(head, 10)) * BUCKET_BYTES + u32_at(head, 12) as usize * FENCE_BYTES)
     }
 
-    /// Decodes the bytes of a file, which may be padded with zeros.
+    /// Decodes an outline file, which holds a run's sparse index and purge times. `bytes` may be padded with zeros.
     ///
     /// # Errors
-    /// The text describes the damage.
+    /// Returns a description of the damage if the file is invalid.
     pub(super) fn decode(bytes: &[u8]) -> Result<Outline, String> {
         let length = Outline::checksum_at(bytes).filter(|_| bytes[..8] == MAGIC);
         let length = length.ok_or("bad magic number: expected RONDOOUT")?;
@@ -96,7 +96,7 @@ impl OutlineBuilder {
         self.purgeable.extend((entry.purge_at != 0).then_some((entry.purge_at, entry.spot.bytes)));
     }
 
-    /// Tells the fence builder that records are being skipped because their index entries are unknown.
+    /// Tells the builder of the sparse index that records are being skipped because their keys are unknown.
     pub(super) fn skip(&mut self) {
         self.fences.skip();
     }

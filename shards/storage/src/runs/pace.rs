@@ -5,6 +5,9 @@
 //! runs      18                  39                  60       that may hold one key
 //!           compaction rests     it never rests      checkpoints wait, and so do writers
 //! ```
+//! The *pressure* measures how far compaction is behind, and rises with the number of runs that may hold the same key.
+//! Below 1, compaction pauses between units of work. Above 1, checkpoints are delayed, which in turn delays writers.
+//!
 //! Writers wait in proportion to the time that compaction takes per byte, so they slow down smoothly and never stop.
 //! Even a store of version 0.1.0 with hundreds of runs accepts writes while it is converted.
 
@@ -14,8 +17,8 @@ use core::time::Duration;
 
 /// The compaction pressure (backlog, from 0 to 2) at which compaction stops pausing.
 pub(super) const FULL_SPEED: f64 = 1.0;
-/// At the highest compaction pressure, a checkpoint waits long enough for compaction to write this many bytes per
-/// checkpoint byte. That is more than compaction needs to keep up.
+/// Scales the delay of a checkpoint when compaction is furthest behind. For each byte of the checkpoint, the delay
+/// gives compaction the time to write this many bytes. That is more than compaction needs to keep up.
 const MERGED_BYTES_EACH: f64 = 8.0;
 /// The longest delay that compaction backpressure imposes on one checkpoint.
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);

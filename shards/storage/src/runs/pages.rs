@@ -39,8 +39,8 @@ impl PageBuffers {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Calls `read` with a merge of the runs that may have records after `since`. `read` returns the token at which the
-    /// next page begins.
+    /// Reads one page of a scan by calling `read` with a merged view of the runs that may have records newer than LSN
+    /// `since`. `read` returns the token at which the next page begins.
     fn read_page(
         &self,
         buffers: &PageBuffers,
@@ -61,7 +61,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(next)
     }
 
-    /// Reads one page of the entries written after `since`, or of all entries if it is `None`. See
+    /// Reads one page of the entries written after LSN `since`, or of all entries if `since` is `None`. See
     /// [`crate::SortedStore::scan_since`].
     pub(super) fn scan(
         &self,

@@ -14,7 +14,8 @@ const SKIP_BYTES_MAX: u64 = 32 << 10;
 pub(crate) struct ReadAhead {
     /// The maximum number of bytes to read ahead. 0 disables read-ahead.
     bytes_max: usize,
-    /// The size of a read that does not continue the previous one, in bytes; 0 means no read-ahead for it.
+    /// The read-ahead size in bytes for a read that does not continue the previous one. 0 disables read-ahead for such
+    /// reads.
     first_bytes: usize,
     /// The file offset at which read-ahead stops, if the reader knows that it needs nothing beyond it.
     stop: Option<u64>,
@@ -28,7 +29,7 @@ impl ReadAhead {
         ReadAhead { bytes_max, ..ReadAhead::default() }
     }
 
-    /// Reads ahead by `bytes` without waiting for evidence that the reader is sequential.
+    /// Sets the read-ahead of the first read, and of any other non-sequential read, to `bytes` bytes.
     pub(super) fn start_with(&mut self, bytes: usize) {
         self.first_bytes = bytes;
     }

@@ -11,7 +11,7 @@ use crate::record::Lsn;
 use bytes::Bytes;
 use std::io;
 
-/// The size of a record's header, which precedes its key.
+/// The size in bytes of a record's header, which precedes its key.
 const HEAD_BYTES: usize = 20;
 /// Size of the token, with which every stored key begins.
 const TOKEN_BYTES: usize = 16;
@@ -19,9 +19,10 @@ const TOKEN_BYTES: usize = 16;
 const KEY_BYTES_MAX: usize = TOKEN_BYTES + ROUTED_BYTES_MAX;
 /// Longest record, in bytes.
 const RECORD_BYTES_MAX: usize = HEAD_BYTES + KEY_BYTES_MAX + OBJECT_BYTES_MAX;
-/// Size of an encoded `Spot`.
+/// The size in bytes of an encoded `Spot`: the kind, length and file offset of a record.
 const SPOT_BYTES: usize = 13;
-/// The size in bytes of a summary entry that has no purge time. `MORTAL_ENTRY_BYTES` is the size of one that has.
+/// The size in bytes of an entry in a run's key index, if its object has no purge time. `MORTAL_ENTRY_BYTES` is the
+/// size with a purge time.
 const ENTRY_BYTES: usize = SPOT_BYTES + 16;
 const MORTAL_ENTRY_BYTES: usize = ENTRY_BYTES + 8;
 /// The flag in an entry's kind byte that marks an entry with a purge time.
@@ -34,7 +35,7 @@ const _: () = assert!(RECORD_BYTES_MAX <= u32::MAX as usize);
 pub(crate) enum Kind {
     Object = 1,
     Removed = 2,
-    /// The key had an object that cannot be read.
+    /// Marks a key whose object was damaged and could not be read.
     Lost = 3,
 }
 
@@ -44,11 +45,11 @@ impl Kind {
     }
 }
 
-/// The position of a record in its run.
+/// Locates a record in its run file, by kind, length and offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Spot {
     pub(crate) kind: Kind,
-    /// Size of the whole record.
+    /// The size of the whole record, in bytes.
     pub(crate) bytes: u32,
     pub(crate) offset: u64,
 }
@@ -115,8 +116,8 @@ impl Spot {
         bytes
     }
 
-    /// Decodes the record position at the start of `bytes`, using `kind` as its kind byte. Returns `None` if it is
-    /// invalid.
+    /// Decodes a record's length and file offset from the start of `bytes`. `kind` is the byte that encodes the
+    /// record's kind. Returns `None` if the values are invalid.
     pub(super) fn decode(kind: u8, bytes: &[u8]) -> Option<Spot> {
         let spot = Spot { kind: Kind::of(kind)?, bytes: u32_at(bytes, 1), offset: u64_at(bytes, 5) };
         (spot.bytes as usize <= RECORD_BYTES_MAX).then_some(spot)

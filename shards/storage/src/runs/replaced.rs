@@ -17,9 +17,10 @@ use std::io;
 
 const REPLACED: &str = "replaced";
 const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
-/// Sample size per new run: the error of the estimate is about 4 % of the bytes that the run replaces.
+/// The number of records sampled from each new run to estimate how many bytes of older runs it supersedes. The estimate
+/// has an error of about 4 %.
 const SAMPLE_RECORDS: u64 = 512;
-/// The usual size of an entry in a summary, in bytes.
+/// The typical size of an entry in a run's summary (key index), in bytes.
 const ENTRY_BYTES: u64 = 72;
 
 /// The bytes of superseded records in each run, keyed by run name.
@@ -77,8 +78,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(())
     }
 
-    /// Saves each run's count of superseded bytes for the next start. If that fails, the next start counts again. The
-    /// file keeps the names of lost runs until they are replaced.
+    /// Saves each run's count of superseded bytes for the next startup. If saving fails, the next startup counts again.
+    /// The file also lists the names of lost runs, until other runs replace them.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();

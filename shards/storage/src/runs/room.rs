@@ -1,8 +1,8 @@
-//! The disk space that a merge may use.
+//! Determines how much disk space a compaction merge can use.
 //!
 //! While the disk accepts writes, a merge must leave enough space for them. On a full disk only deletes are written, so
-//! a merge may use all that is left. A merge that does not fit writes smaller pieces, and punching holes into its
-//! inputs frees space for the next one.
+//! a merge may use all that is left. A merge that does not fit writes its output in smaller files. After each one,
+//! holes are punched into the input files to free space for the next.
 
 use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RunLimits};
@@ -10,8 +10,8 @@ use crate::limits::{PAGE_BYTES, RunLimits};
 /// The disk space, in bytes, that a merge leaves free while the disk accepts puts, in addition to the size of its
 /// output. A node refuses puts when less than this is free.
 const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk, a merge leaves the disk size divided by this number free. The node's own free-space limit uses the
-/// same fraction.
+/// Limits the free space that a merge must leave on a small disk to the disk's size divided by this number. The
+/// threshold at which a node refuses puts uses the same fraction.
 const FREE_PART: u64 = 8;
 /// The minimum free space, in bytes, that a merge on a full disk needs to write a partial output run. Each run has an
 /// overhead of several pages.
@@ -21,10 +21,10 @@ const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fit {
-    /// There is space for the whole output beside the inputs.
+    /// The disk has space for the merge's whole output in addition to its input files.
     Whole,
-    /// There is space only for a partial output of this many bytes; holes must then be punched into the inputs to
-    /// continue.
+    /// The disk has space for only this many bytes of the merge's output. To continue after that, space must be freed
+    /// by punching holes into the input files.
     Piece(u64),
     None,
 }

@@ -1,8 +1,8 @@
 //! Reads a run: an immutable file of records in ring order.
 //!
-//! A run's summary (key index) is divided into blocks called stretches. The directory of these blocks stays in memory,
-//! at less than half a byte per key. A search without fences reads one stretch, which gives the position of the record.
-//! A damaged stretch is rebuilt from its records.
+//! A run's *summary* (key index) is divided into blocks called *stretches*. The directory of these blocks stays in
+//! memory, at less than half a byte per key. If the run's sparse index is not used, a search reads one block, which
+//! gives the file offset of the record. A damaged block is rebuilt from its records.
 
 use super::RunDisk;
 use super::expiry::Expiry;
@@ -28,7 +28,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// The smallest entry of a summary, in bytes.
+/// The minimum size of an entry in a run's summary (key index), in bytes.
 const ENTRY_BYTES_MIN: u64 = 48;
 
 /// An open run file with its verified footer and directory.
@@ -48,8 +48,8 @@ pub(crate) struct Run<D: RunDisk> {
     stretches: Box<[Stretch]>,
     /// The hash that identifies this run, computed from its footer and directory. See [`identity_of`].
     pub(super) identity: u64,
-    /// The memory that the run's filter needs, in bytes. Like `fence_bytes`, it is an estimate until the index is first
-    /// loaded.
+    /// The memory that the run's Bloom filter needs, in bytes. It is an estimate until the run's indexes are first
+    /// loaded, and so is `fence_bytes`.
     filter_bytes: AtomicUsize,
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
@@ -113,7 +113,7 @@ impl<D: RunDisk> Run<D> {
         &self.file
     }
 
-    /// Approximate size of the file.
+    /// Returns the approximate size of the run's file, in bytes.
     pub(super) fn file_bytes(&self) -> u64 {
         self.footer.directory_at + 2 * self.footer.directory_bytes() as u64
     }
@@ -122,12 +122,13 @@ impl<D: RunDisk> Run<D> {
         self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The memory that the run's filter and its fences need when fully loaded, in bytes.
+    /// Returns the memory that the run's Bloom filter and its sparse index each need when fully loaded, in bytes.
     pub(super) fn index_bytes(&self) -> (usize, usize) {
         (self.filter_bytes.load(Ordering::Relaxed), self.fence_bytes.load(Ordering::Relaxed))
     }
 
-    /// Caches the sizes of a loaded filter and outline, and the histogram of purge times.
+    /// Remembers the memory sizes of the run's Bloom filter and sparse index once they are loaded. Also keeps the
+    /// histogram of purge times from `outline`.
     pub(super) fn note_index(&self, filter: &RunFilter, outline: Option<&Outline>) {
         if !filter.is_missing() {
             self.filter_bytes.store(filter.memory_bytes(), Ordering::Relaxed);
@@ -138,7 +139,8 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// The histogram of purge times; `None` until the outline has been loaded.
+    /// Returns the histogram of the times at which the run's objects can be purged, or `None` if it has not been loaded
+    /// yet.
     pub(super) fn expiry(&self) -> Option<&Expiry> {
         self.expiry.get()
     }
@@ -202,7 +204,8 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Like `summary`, but includes the entries of other shards.
+    /// Reads block `at` of the run's key index. Unlike `summary`, it keeps the entries that belong to other shards
+    /// sharing the file.
     pub(super) fn whole_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         self.written_summary(at, buffer).or_else(|error| {
             tracing::warn!(run = %self.label, stretch = at, %error, "cannot read an index block; rebuilding it");

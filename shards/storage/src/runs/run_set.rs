@@ -64,7 +64,7 @@ pub(super) struct RunSet<D: RunDisk> {
     pub(super) lost: Vec<RunName>,
     /// Maps token ranges to their live runs, as indexes into `parts`.
     pub(super) layout: Arc<Layout>,
-    /// The filters and fences of these runs, as the executor uses them for gets.
+    /// The Bloom filters and sparse indexes of these runs, in the form that the shard's thread uses to serve gets.
     pub(super) view: KeyFilter,
 }
 
@@ -130,7 +130,7 @@ impl<D: RunDisk> RunSet<D> {
         RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation(), view.was_read().clone())
     }
 
-    /// The position (age rank) of the newest run; 0 if there is no run.
+    /// Returns the highest checkpoint number (*position*) that any run covers, or 0 if there is no run.
     pub(super) fn last_position(&self) -> u32 {
         self.parts.iter().map(|part| &part.run.name).chain(&self.lost).map(|name| name.area.last).max().unwrap_or(0)
     }
@@ -140,15 +140,15 @@ impl<D: RunDisk> RunSet<D> {
         self.parts.iter().map(|part| part.run.footer().upto).max().unwrap_or_default()
     }
 
-    /// Returns the areas (position and token ranges) of lost runs, each with the highest LSN that the lost run may have
-    /// held.
+    /// Returns the gaps left by lost run files. Each is a range of checkpoints and tokens, with the highest LSN that
+    /// the lost run may have held.
     pub(super) fn gaps(&self) -> Vec<(Area, Lsn)> {
         let run = |index: u32| &self.parts[index as usize].run;
         let gaps = self.layout.gaps(|index| run(index).name.area, self.last_position());
         gaps.into_iter().map(|(area, next)| (area, next.map_or(self.upto(), |next| run(next).footer().since))).collect()
     }
 
-    /// The runs that are live in some part of `area`.
+    /// Returns the live runs that overlap `area`, a range of checkpoints and tokens.
     pub(super) fn within(&self, area: Area) -> impl Iterator<Item = &Part<D>> {
         self.parts.iter().filter(move |part| {
             let own = part.run.name.area;

@@ -26,7 +26,7 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    /// The share of shard `shard` on a node with `shards` shards.
+    /// Returns the set of virtual nodes that shard number `shard` owns on a node with `shards` shards.
     pub(crate) fn of_shard(vnode_bits: u8, shard: u16, shards: u16) -> Share {
         Share { vnode_bits, of: shards.into(), rest: shard.into() }
     }
@@ -40,7 +40,7 @@ impl Share {
         self.has(vnode as u32) || is_planted(Planted::ForeignVnodesCount)
     }
 
-    /// The intersection of both shares; `None` if it is empty.
+    /// Returns the virtual nodes that are in both sets, or `None` if there are none.
     pub(crate) fn and(&self, other: &Share) -> Option<Share> {
         // Any common multiple of the two moduli works. This search finds the smallest one.
         let of = (1..VNODES_MAX).find(|of| of % self.of == 0 && of % other.of == 0).unwrap_or(VNODES_MAX);

@@ -8,8 +8,8 @@ use crate::limits::PAGE_BYTES;
 use rkyv::util::AlignedVec;
 use std::io;
 
-/// The chunk size, in bytes, for reading a side file and for writing and syncing it: small enough that other users of
-/// the disk do not wait long.
+/// The chunk size, in bytes, for reading, writing and syncing an auxiliary file such as a run's filter. It is small
+/// enough that other users of the disk do not wait long.
 const PIECE_BYTES: usize = 512 << 10;
 
 /// Reads a whole side file, including any zero padding of its last page. `None` if the file does not exist.

@@ -5,8 +5,11 @@
 //! written ──renamed, directory synced──► published ──replaced──► file removed ──no reader left──► closed
 //!                                            └──partly replaced──no reader of an older set left──► holes
 //! ```
-//! Closing a removed file blocks, so an executor must never drop the last handle of a run. Each set that was ever
-//! published therefore stays here until it has no other holder.
+//! The diagram shows the life of a run. If a merge replaces only a part of a run, holes are punched over that part once
+//! no reader needs it.
+//!
+//! Closing a removed file blocks, so a shard's executor thread must never drop the last handle of a run. This module
+//! therefore keeps every set that it has published until nothing else refers to it.
 
 use super::RunDisk;
 use super::compaction_signal::CompactionSignal;
@@ -33,14 +36,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(super) struct StoreState<D: RunDisk> {
     pub(super) disk: D,
     pub(super) limits: RunLimits,
-    /// The memory limit for the runs' directories, filters and fences, in bytes.
+    /// The memory limit for the runs' block directories, Bloom filters and sparse indexes, in bytes.
     pub(super) index_bytes_max: usize,
     run_set: Mutex<Arc<RunSet<D>>>,
     retired: Mutex<Retired<D>>,
     /// The last run number that was assigned. This lock serializes changes of the run set.
     changing: Mutex<u32>,
     pub(super) signal: CompactionSignal,
-    /// Size of all runs written since the store was opened.
+    /// The total size in bytes of all runs written since the store was opened.
     pub(super) written_bytes: AtomicU64,
     /// The part of `written_bytes` that compaction has written.
     pub(super) merged_bytes: AtomicU64,
@@ -48,10 +51,10 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) horizon: AtomicU64,
     /// True if the disk is full and accepts no puts.
     pub(super) is_full: AtomicBool,
-    /// Token ranges in which a merge could read neither index entries nor records, each with a flag that is true once
-    /// the shard has recorded the loss. Until then, merges over the range fail.
+    /// The token ranges that a merge found completely unreadable. The flag is true once the shard has recorded the
+    /// range as lost data. Until then, merges over that range fail.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
-    /// The counts of replaced records, as last saved to disk.
+    /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
 }
 
@@ -68,9 +71,10 @@ struct Retired<D: RunDisk> {
 pub(super) enum Placement {
     /// The run adds new records, and becomes the newest run.
     Newest,
-    /// The run replaces the runs in this area without changing the store's content.
+    /// The new run replaces older runs in the given range of checkpoints and tokens. The store's content stays the
+    /// same.
     Merged(Area),
-    /// The run replaces the runs in this area, and changes the store's content.
+    /// The new run replaces older runs in the given range of checkpoints and tokens, and changes the store's content.
     Rewritten(Area),
 }
 
@@ -163,8 +167,8 @@ impl<D: RunDisk> StoreState<D> {
         self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Publishes a written run by renaming the temporary file `name`. Returns `None` and changes nothing if the runs in
-    /// the target area differ from those in `base`, the set that the run was built from.
+    /// Publishes a written run by renaming the temporary file `name`. `base` is the snapshot of runs from which it was
+    /// built. If the runs that it would replace have changed since that snapshot, returns `None` and changes nothing.
     pub(super) fn place(
         &self,
         name: &str,
@@ -211,8 +215,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(Some(run))
     }
 
-    /// Makes `run_set` the current set, and removes the files of the runs that are not in it. The caller holds the lock
-    /// on changes.
+    /// Makes `run_set` the current set of runs, and removes the files of the runs that are not in it. The caller must
+    /// hold the lock that serializes changes of the set.
     pub(super) fn publish(&self, run_set: RunSet<D>) {
         let numbers: BTreeSet<u32> = run_set.parts.iter().map(|part| part.run.name.number).collect();
         let before = core::mem::replace(&mut *lock(&self.run_set), Arc::new(run_set));

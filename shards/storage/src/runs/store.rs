@@ -1,4 +1,5 @@
-//! [`RunStore`]: the interface of the runs to the rest of the storage, and the compaction thread.
+//! Defines [`RunStore`], through which the rest of the storage crate accesses the runs (sorted files). Also runs the
+//! compaction thread.
 
 use super::RunDisk;
 use super::compaction::Compacted;
@@ -30,7 +31,8 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-/// The nice value of the compaction thread: on a busy core it gets a quarter of the time.
+/// The scheduling priority (nice value) of the compaction thread. On a busy CPU core, the thread gets a quarter of the
+/// time.
 const NICE: i32 = 5;
 /// Delay before compaction checks again whether readers have released replaced runs.
 const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);

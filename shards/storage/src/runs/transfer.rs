@@ -1,7 +1,7 @@
 //! Changes whole token ranges of the store, bypassing the log: imports records from another replica, and drops ranges
 //! that have moved to other nodes.
 //!
-//! Both operations replace the runs of every age within their range. The result is one run that needs no further
+//! Both operations replace all runs within their token range, old and new. The result is one run that needs no further
 //! compaction.
 
 use super::RunDisk;
@@ -20,7 +20,8 @@ use std::io;
 
 /// Temporary file name of a run while an import or a range drop writes it.
 const NEW_RANGE: &str = "new-range";
-/// The most attempts to rewrite a range whose runs compaction replaces concurrently.
+/// The maximum number of attempts to rewrite a token range. An attempt is repeated if compaction has replaced the
+/// range's runs in the meantime.
 const ATTEMPTS_MAX: usize = 16;
 
 /// Decides whether an imported object is accepted: see [`crate::SortedStore::import`].
@@ -163,7 +164,7 @@ fn join<D: RunDisk>(mut stored: Merged<D>, imported: &[Record], writer: &mut Run
     }
 }
 
-/// Estimates the bytes of the records with these tokens.
+/// Estimates the total size in bytes of the stored records in the token range `tokens`.
 fn stored_bytes<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> u64 {
     run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.run.weight(tokens, 0).total()).sum()
 }

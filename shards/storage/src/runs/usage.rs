@@ -62,8 +62,8 @@ fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
 }
 
 impl<D: RunDisk> Run<D> {
-    /// Finds the byte ranges of the records in the `live` token ranges. Scales `dead_bytes` to the new size, assuming
-    /// that dead records are evenly distributed.
+    /// Updates the run's usage after its live token ranges have changed to `live`. Finds the byte ranges of their
+    /// records, and scales the estimate of dead bytes in proportion, assuming that dead records are evenly distributed.
     pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();
@@ -105,7 +105,7 @@ impl<D: RunDisk> Run<D> {
         self.stretches().get(stretch).map_or(self.footer().summary_at, |stretch| stretch.records_at)
     }
 
-    /// Estimates the offset of a token's record from the directory.
+    /// Estimates the file offset of the record with this token from the run's block directory.
     fn estimate_offset(&self, token: u128) -> u64 {
         let Some(at) = self.stretch_of(token) else { return PAGE };
         let (Tokens { from, to }, start) = (self.tokens_of(at), self.records_at(at));

@@ -44,7 +44,8 @@ pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,
     file: D::File,
     stretch_bytes: usize,
-    /// The file offset at which `pending` will be written. The next sync is due when it reaches `sync_at`.
+    /// The file offset at which the buffered bytes in `pending` will be written. The file is synced when this offset
+    /// reaches `sync_at`.
     at: u64,
     sync_at: u64,
     pending: Vec<u8>,
@@ -78,8 +79,8 @@ impl<D: RunDisk> RunWriter<D> {
         })
     }
 
-    /// Marks the run as the oldest one for its tokens, which gives it a smaller filter. In the oldest run, false
-    /// positives cost an extra read only for absent keys.
+    /// Marks the run as the oldest one for its tokens, which gives it a smaller, less precise Bloom filter. Gets search
+    /// the oldest run last, so its false positives cost an extra read only for keys that do not exist.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
     }

@@ -43,8 +43,8 @@ pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     found
 }
 
-/// Verifies the closed segments of the log. After each segment, sleeps for `rest_times` times the duration of its
-/// check. Blocks the calling thread.
+/// Verifies the closed segments of a shard's log, blocking the calling thread. To limit the load, it sleeps after each
+/// segment for `rest_times` times as long as the check took.
 pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is_cancelled: &AtomicBool) -> Scrubbed {
     let mut found = Scrubbed::default();
     let ids = match open_disk(shard_path, keyring).and_then(|disk| run_ready(segment_ids(&disk))) {
@@ -70,8 +70,9 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
     found
 }
 
-/// Checks a closed segment: its intact batches must reach the first record of the next segment. A segment abandoned
-/// after a failed write has a torn end, and its successor begins with the record that failed.
+/// Checks that a closed log segment has intact batches up to the first record of the next segment. Invalid data after
+/// that point is acceptable: a segment abandoned after a failed write has a torn end, and the next segment begins with
+/// the record that failed.
 fn check_closed(
     path: &Path,
     keyring: &Keyring,

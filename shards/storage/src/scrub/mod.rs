@@ -18,7 +18,7 @@ use serde::Serialize;
 /// One piece of damage found by a scrub.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// The location: file and byte offset, or token and key.
+    /// The location of the damage: a file and byte offset, or a token and key.
     pub place: String,
     pub what: String,
 }
@@ -28,7 +28,7 @@ pub struct Damage {
 pub struct Scrubbed {
     pub objects: u64,
     pub files: u64,
-    /// Bytes read.
+    /// The number of bytes that the scrub has read.
     pub bytes: u64,
     pub damaged: u64,
     /// Details of the first [`BACKUP_LOSSES_MAX`] findings.

@@ -16,9 +16,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
-/// Verifies every record in a shard's sorted store, which may be in use. After each summary block (stretch), sleeps for
-/// `rest_times` times the duration of its check. Damage that the wounds in `known` already cover is counted, but yields
-/// no new wound. Blocks the calling thread.
+/// Verifies every record in a shard's sorted store, blocking the calling thread. The store may be in use.
+///
+/// To limit the load, it sleeps after each block of keys for `rest_times` times as long as the check took. `known`
+/// lists the wounds (ranges with lost data) that are already recorded. Damage within them is counted, but yields no new
+/// wound.
 pub fn check_shard_store(
     shard_path: &Path,
     keyring: &Keyring,

@@ -11,9 +11,11 @@ pub(super) fn covers(ranges: &[(u128, u128)], token: u128) -> bool {
 }
 
 impl ShardStore {
-    /// The sorted tokens in `range` whose newest entries are only in the memtables. The sorted store's objects for
-    /// these keys are outdated and must not be exported: a tombstone that the other replicas have already purged may
-    /// supersede them.
+    /// Returns the tokens in `range` whose newest entries are only in the memtables, in ascending order.
+    ///
+    /// The sorted store's objects for these tokens are outdated, and must not be exported to another replica. The newer
+    /// entry could be a tombstone that the other replicas have already purged, so the export would bring back a deleted
+    /// value.
     pub fn tokens_in_memory(&self, range: (u128, u128)) -> Vec<u128> {
         let ranges = [range];
         let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
@@ -23,7 +25,8 @@ impl ShardStore {
         tokens
     }
 
-    /// Starts an import into these ranges, which are ascending and disjoint.
+    /// Records that a bulk import into the token ranges `ranges` has started. The ranges must be ascending and
+    /// disjoint.
     pub fn begin_import(&mut self, ranges: Vec<(u128, u128)>) {
         (self.sorted_is_empty, self.importing) = (false, ranges);
     }

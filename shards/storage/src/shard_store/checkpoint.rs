@@ -128,8 +128,8 @@ impl ShardStore {
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
 
-    /// Returns how full the active memtable is (1 means full) while a frozen memtable is not yet checkpointed. Returns
-    /// 0 at all other times.
+    /// Returns how full the active memtable is, where 1 means full, if a checkpoint is in progress. Returns 0 if no
+    /// frozen memtable is waiting to become durable in the sorted store.
     pub fn fill_beside_checkpoint(&self) -> f64 {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
@@ -173,7 +173,7 @@ impl ShardStore {
         }
     }
 
-    /// Makes a checkpoint due with the next record, so that the current log files are deleted.
+    /// Requests a checkpoint as soon as the next record is appended, so that the current log files are deleted.
     pub(crate) fn want_checkpoint(&mut self) {
         self.log_bytes = self.limits.log_bytes_max;
     }

@@ -45,7 +45,8 @@ pub enum ReadResult {
 #[derive(Debug)]
 pub struct MemoryHit<'a> {
     pub found: ReadResult,
-    /// The cached checksum and digest; `None` if there is no entry to hold them.
+    /// The checksum and digest that are cached with the object. `None` if the result has no in-memory entry in which to
+    /// cache them.
     pub kept: Option<CachedChecksums<'a>>,
 }
 
@@ -66,7 +67,7 @@ impl ReadResult {
     }
 }
 
-/// The entry of a key in the newest table that has one.
+/// Looks up `key` in the active memtable and then in the frozen one, and returns the first entry found.
 fn newest<'a>(active: &'a Memtable, frozen: &'a Frozen, key: &HashedKey<'_>) -> Option<&'a Entry> {
     active.find(key).or_else(|| frozen.table()?.find(key))
 }
@@ -149,8 +150,9 @@ impl ShardStore {
         self.checked(get, step)
     }
 
-    /// Returns `step`, or redirects the get to the store thread if its snapshot of the runs is outdated or its key is
-    /// being ingested. Updates the counters.
+    /// Validates the next step of a get that reads from disk, and updates the statistics. Normally returns `step`
+    /// unchanged. Redirects the get to the store thread if the runs have changed since it began, or if its key is being
+    /// imported.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(Planted::StaleReadCached);
         let step = if is_stale || is_ingesting(&self.ingest_table, &self.importing, get.read.token) {

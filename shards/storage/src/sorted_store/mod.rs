@@ -26,8 +26,9 @@ pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 pub trait SortedStore: Send {
     /// The object of a key, unless it is absent or removed.
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
-    /// Returns up to one page of the entries in this token range, bounds included. A page never ends within a token.
-    /// Unless `whole` asks for the objects, damage in them may go unnoticed.
+    /// Returns up to one page of the entries with tokens from `first` to `last`, inclusive. Entries with the same token
+    /// are never split across pages. The objects are included only if `whole` is true; otherwise damage in them may go
+    /// unnoticed.
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
     /// Like [`SortedStore::scan`], but returns only entries written after the LSN `since`. Reads only the runs that may
     /// have such entries.
@@ -39,9 +40,9 @@ pub trait SortedStore: Send {
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError>;
-    /// Returns the newest objects of a range as records for [`SortedStore::import`], and the token at which the next
-    /// page begins. Reads about `bytes_max` bytes of records. Omits damaged ones, and those whose token and routed key
-    /// `keep` rejects.
+    /// Reads one page of a token range, of about `bytes_max` bytes, as records for [`SortedStore::import`]. Returns the
+    /// newest object of each key, and the token at which the next page begins. Omits damaged records, and those for
+    /// which `keep` returns false.
     fn export(
         &self,
         first: u128,
@@ -57,12 +58,15 @@ pub trait SortedStore: Send {
     /// same way as a checkpoint's task.
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
     /// Starts writing a frozen memtable, whose entries replace older ones. A removal is kept as an entry without an
-    /// object. The returned task does the slow part and may run on another thread while this store is read; nothing
-    /// else may be written until the task has ended. The entries are then durable, and the store's durable LSN has
-    /// advanced to the table's last record. After an error the whole table must be written again.
+    /// object.
+    ///
+    /// The returned task does the slow part. It may run on another thread while this store is read, but nothing else
+    /// may be written until it ends. When it succeeds, the entries are durable, and the store's durable LSN is that of
+    /// the memtable's last record. After an error the whole memtable must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
-    /// Like [`SortedStore::checkpoint`], but for objects that bypass the log. An existing object is never overwritten,
-    /// even if it is damaged, because it may be newer and may still be held in memory.
+    /// Like [`SortedStore::checkpoint`], but for objects that bypass the log. An object that is already stored is never
+    /// overwritten, because it may be newer. This holds even if it is damaged on disk, because it may still be held in
+    /// memory.
     fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
     /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.

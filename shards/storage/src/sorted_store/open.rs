@@ -78,8 +78,8 @@ pub struct StoreConfig {
     pub engine: Engine,
     /// Memory for the catalogue, in bytes.
     pub cache_bytes: u64,
-    /// Memory for the filters, fences and directories of the runs, in bytes. If they do not fit, gets read more from
-    /// the disk.
+    /// The memory limit for the Bloom filters, sparse indexes and block directories of the runs (sorted files), in
+    /// bytes. If they do not fit, gets read more from the disk.
     pub filter_bytes: usize,
     pub keyring: Keyring,
 }

@@ -42,13 +42,14 @@ pub struct ScanEntry {
 }
 
 impl ScanEntry {
-    /// Bytes of key and object that were read.
+    /// Returns the number of bytes that the scan read for this entry's key and object.
     pub fn bytes(&self) -> usize {
         self.routed.len() + self.object.as_ref().map_or(0, Bytes::len)
     }
 }
 
-/// Limits of one scan page. The page ends with the token that reaches either limit.
+/// The limits of one scan page. Once either limit is reached, the page ends after the remaining entries of the current
+/// token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageLimits {
     /// The most entries in a page; at least 1.
@@ -84,11 +85,11 @@ pub struct StoreSizes {
     pub is_compacting: bool,
     /// How long checkpoints have waited for compaction since the store was opened.
     pub checkpoints_delayed_micros: u64,
-    /// Memory of the filters, fences and directories of the runs.
+    /// The memory used by the Bloom filters, sparse indexes and block directories of the runs (sorted files), in bytes.
     pub memory_bytes: u64,
     /// The approximate number of stored objects whose purge time is later than the current purge horizon.
     pub dead_objects: u64,
-    /// True once the sparse index (fences) of every run has been loaded or built. Until then gets search the
-    /// summaries, which takes longer.
+    /// True once the sparse index of every run (sorted file) has been loaded or built. Until then, gets search the
+    /// runs' full key indexes on disk, which takes longer.
     pub is_indexed: bool,
 }

@@ -40,7 +40,7 @@ pub enum Format {
     RunRecord,
     /// The file with the filter of a run.
     RunFilter,
-    /// The outline file of a run, which holds its fences (sparse index).
+    /// The outline file of a run (sorted file), which holds the run's sparse index.
     RunOutline,
     /// The name of a run's file.
     RunName,
@@ -48,9 +48,9 @@ pub enum Format {
     SegmentHeader,
     /// The manifest of a backup.
     BackupManifest,
-    /// A key name in a catalogue.
+    /// A key name in a catalogue (a shard's index of key names).
     CatalogueName,
-    /// The header of a catalogue.
+    /// The header of a catalogue (a shard's index of key names).
     CatalogueHeader,
 }
 

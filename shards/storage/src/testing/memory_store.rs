@@ -44,7 +44,7 @@ struct Platter {
 #[derive(Debug, Default)]
 pub struct MemorySortedStore {
     seen: BTreeMap<Vec<u8>, Kept>,
-    /// The cached filter of `seen`; `None` after a change.
+    /// The cached key filter over the entries that readers see. It is reset to `None` whenever they change.
     filter: Mutex<Option<KeyFilter>>,
     horizon: u64,
     platter: Arc<Mutex<Platter>>,

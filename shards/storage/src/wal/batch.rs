@@ -17,7 +17,8 @@ pub(crate) enum PendingRecord {
 }
 
 impl PendingRecord {
-    /// The size of the record's body (routed key and object, or clock bound), in bytes.
+    /// The size of the log record's body, in bytes. The body holds either a key and its object, or an upper bound for
+    /// the hybrid logical clock.
     pub(crate) fn body_bytes(&self) -> usize {
         match self {
             PendingRecord::Object { routed, object, .. } => routed.len() + object.len(),
@@ -26,7 +27,7 @@ impl PendingRecord {
         }
     }
 
-    /// Size of the record in a batch.
+    /// The size in bytes that the record occupies in a log batch.
     pub(crate) fn encoded_bytes(&self) -> usize {
         RECORD_HEAD_BYTES + self.body_bytes()
     }
@@ -67,7 +68,7 @@ impl Batch {
         Lsn(self.first_lsn.0 + self.records.len() as u64 - 1)
     }
 
-    /// The number of records; at least one.
+    /// The number of records in the batch, which is at least one.
     pub fn records(&self) -> usize {
         self.records.len()
     }
@@ -77,7 +78,8 @@ impl Batch {
         (BATCH_HEADER_BYTES + self.payload_bytes).next_multiple_of(PAGE_BYTES)
     }
 
-    /// Writes header, directory, bodies and padding into `out`, which is [`Batch::encoded_bytes`] long.
+    /// Encodes the batch for the log: its header, record headers, record bodies and padding. `out` must be
+    /// [`Batch::encoded_bytes`] long.
     pub(crate) fn encode(&self, salt: u64, out: &mut [u8]) {
         assert_eq!(out.len(), self.encoded_bytes(), "the buffer fits the batch");
         let (used, padding) = out.split_at_mut(BATCH_HEADER_BYTES + self.payload_bytes);

@@ -39,9 +39,11 @@ pub(crate) struct SegmentHeader {
     pub(crate) salt: u64,
     /// The preallocated length of the segment, in bytes; a shorter file has been truncated.
     pub(crate) bytes: u64,
-    /// True if the segment's records replace those with the same LSNs in earlier segments, which the writer abandoned.
+    /// True if the writer abandoned earlier segments before it began this one. The records of this segment then replace
+    /// any records with the same LSNs in those segments.
     pub(crate) replaces: bool,
-    /// True if the file is a recycled segment: its old content follows the batches and one page of zeros.
+    /// True if the file is a recycled log segment. The new batches are then followed by one page of zeros, and after
+    /// that by stale data from the file's earlier use.
     pub(crate) is_reused: bool,
 }
 
@@ -169,7 +171,7 @@ impl BatchHeader {
         BATCH_HEADER_BYTES + RECORD_HEAD_BYTES * self.records
     }
 
-    /// Size of header, directory and bodies, without padding.
+    /// The size of the log batch in bytes, without padding: its header, record headers and record bodies.
     pub(crate) fn used_bytes(&self) -> usize {
         self.head_bytes() + self.body_bytes
     }
@@ -179,7 +181,7 @@ impl BatchHeader {
         Lsn(self.first_lsn.0.saturating_add(self.records as u64))
     }
 
-    /// Verifies the checksum of header and directory.
+    /// Verifies the checksum that covers the batch's header and its directory of record headers.
     pub(crate) fn check(&self, salt: u64, bytes: &[u8]) -> Result<(), String> {
         let (found, expected) = (batch_crc(salt, &bytes[8..self.head_bytes()]), self.crc);
         if found == expected {
@@ -225,7 +227,7 @@ impl RecordHead {
         }
     }
 
-    /// True for records that belong to a key.
+    /// True if the log record writes or removes a key, rather than storing a bound for the clock.
     pub(crate) fn has_key(&self) -> bool {
         matches!(self.kind, KIND_OBJECT | KIND_REMOVED)
     }

@@ -67,7 +67,8 @@ impl<D: Disk> WalWriter<D> {
         Ok(false)
     }
 
-    /// The first record of the oldest segment that `remove_before(lsn)` would keep; `None` if it would keep none.
+    /// Returns the first LSN of the oldest log segment that `remove_before(lsn)` would keep, or `None` if it would keep
+    /// none.
     pub fn first_segment_after(&self, lsn: Lsn) -> Option<Lsn> {
         self.position.segments.get(self.removable_before(lsn)).map(|id| id.first)
     }

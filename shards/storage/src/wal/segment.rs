@@ -33,7 +33,8 @@ pub enum SegmentEnd {
 pub(crate) struct SegmentReader<'a> {
     bytes: &'a [u8],
     salt: u64,
-    /// True if the file is a recycled segment: old content follows the batches and a page of zeros.
+    /// True if the file is a recycled log segment. The new batches are then followed by one page of zeros, and after
+    /// that by stale data from the file's earlier use.
     is_reused: bool,
     offset: usize,
     next_lsn: Lsn,
@@ -63,7 +64,8 @@ impl<'a> SegmentReader<'a> {
         self.salt
     }
 
-    /// The records of the next batch, all or none; `None` after the last good batch.
+    /// Returns all records of the segment's next batch; a partly intact batch yields no records. Returns `None` after
+    /// the last intact batch.
     pub(crate) fn next_batch(&mut self) -> Option<Vec<(Lsn, LogRecord<'a>)>> {
         let rest = &self.bytes[self.offset..];
         match self.read_batch(rest) {

@@ -5,14 +5,14 @@
 //!   ├─full───► new segment: create, preallocate, header, sync_data, rename, sync_dir ──► write
 //!   └─error──► the segment is abandoned; the same batch, passed in again, begins a new one
 //! ```
-//! One old segment is kept as the *spare*, and recycled as the next segment. Its blocks are allocated and written, so a
-//! sync has no metadata to update and takes about two thirds of the time. Recovery recognises old batches by their
-//! salt, and a page of zeros marks the end of the new ones. In a new file, zeros are written ahead of small batches for
-//! the same reason: one metadata update then serves many of them.
+//! One old segment is kept as the *spare*, and recycled as the next segment. Its blocks are already allocated and
+//! written, so a sync has no metadata to update and takes about two thirds of the usual time. Recovery recognises the
+//! stale batches in it by their different checksum salt, and a page of zeros marks the end of the new batches. In a new
+//! file, zeros are written ahead of small batches, so that one metadata update serves many syncs.
 //!
-//! Each start begins a new segment, so data of earlier runs is never overwritten. After a failed write or sync the
-//! content of the file is uncertain, and a later successful sync would prove nothing. The file is therefore never
-//! written again, and the next segment's header says that it replaces the uncertain tail.
+//! Each startup begins a new segment, so data logged before a restart is never overwritten. After a failed write or
+//! sync the content of the file is uncertain, and a later successful sync would prove nothing. The file is therefore
+//! never written again, and the next segment's header says that it replaces the uncertain tail.
 
 use super::batch::Batch;
 use super::format::{DATA_AT, SegmentHeader};
@@ -53,7 +53,7 @@ pub(super) struct OpenSegment<F> {
     file: F,
     path: String,
     salt: u64,
-    /// Offset of the next batch.
+    /// The file offset at which the next batch is written to the segment.
     offset: u64,
     bytes: u64,
     /// The offset up to which the file's blocks have been written: by batches, by zeros or by an earlier use of the
@@ -106,9 +106,9 @@ impl<D: Disk> WalWriter<D> {
         WalWriter { disk, limits, position, open, filled, has_spare, keeps_spare, replaces, is_writing }
     }
 
-    /// Writes and syncs the batch, and returns its last record, up to which the log is durable. After a failure, pass
-    /// in the same batch again; it goes to a new segment. If the future is dropped before it completes, the batch is
-    /// lost, and the writer fails all further writes.
+    /// Writes and syncs the batch. Returns the LSN of its last record, up to which the log is then durable. After a
+    /// failure, pass in the same batch again; it goes to a new segment. If the future is dropped before it completes,
+    /// the batch is lost, and the writer fails all further writes.
     ///
     /// # Panics
     /// If the batch does not follow the last one.
