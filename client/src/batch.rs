@@ -1,8 +1,10 @@
 //! Executes single operations and batches: groups them by owning shard and kind, sends them, and retries them.
 //!
-//! Each round sends the pending operations in one frame per shard and kind, or in several if they are large. A
-//! retryable operation enters the next round, at the next target of its key. Results keep the order of the operations.
-//! A register change has the same identity in every round, so it is applied once.
+//! The work proceeds in rounds. Each round sends the pending operations in one frame per shard and kind, or in several
+//! if they are large. An operation that fails with a retryable error is sent again in the next round, to the next node
+//! for its key. Results keep the order of the operations.
+//!
+//! A register change keeps its client id and sequence number in every round, so that it is applied only once.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -30,18 +32,18 @@ use crate::pool::Pool;
 use crate::routing::Target;
 use crate::session::Answer;
 
-/// A pending operation.
+/// An operation of a batch that has no final result yet.
 struct Open {
     /// The index of the operation in the batch.
     place: usize,
     request: DataRequest,
 }
 
-/// Pending operations grouped by first target, kind and TTL. Each group has the targets to try, in order, and its
-/// operations.
+/// Pending operations, grouped by their first-choice target (node and shard), their kind and their TTL. Each value
+/// holds the group's targets in the order in which to try them, and its operations.
 type Groups = AHashMap<(Option<Target>, BatchKind, Option<Duration>), (Vec<Target>, Vec<Open>)>;
 
-/// The operations of one frame.
+/// A group of operations that are sent together in one protocol frame.
 struct Chunk {
     kind: BatchKind,
     targets: Vec<Target>,
@@ -168,19 +170,22 @@ fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outc
     Err(Error::Refused { refusal: Refusal::Busy, retry_after: None })
 }
 
-/// True if the result of a retry should replace the previous result. An expired deadline never replaces an earlier
-/// error. An error after which a write may have happened is not replaced by one that says "nothing changed".
+/// Returns true if `result`, from a retry, should replace `before`, from an earlier attempt. There are two exceptions
+/// to replacing it. An expired deadline never replaces an earlier error. For a write, "nothing changed" never replaces
+/// "the write may have happened".
 fn says_more(result: &Result<Outcome, Error>, before: &Result<Outcome, Error>, is_read: bool) -> bool {
     let (Err(error), Err(before)) = (result, before) else { return true };
     let is_over = matches!(error, Error::NotSent | Error::Refused { refusal: Refusal::DeadlinePassed, .. });
     !is_over && (is_read || error.changed() == Changed::Perhaps || before.changed() == Changed::Nothing)
 }
 
-/// Handles a change that was refused with `NotRemembered`, which means that the register has evicted too many clients
-/// to tell whether the change is a duplicate. No earlier attempt can have been applied. So this function reads the key
-/// and returns the request with the fresh context, which proves that the change is new.
+/// Prepares to retry a register change that was refused with `NotRemembered`. That refusal means that the register has
+/// evicted too many clients to tell whether the change is a duplicate.
 ///
-/// Returns `Err(None)` if the read failed, and `Err(Some(conflict))` if the version that the change requires has been
+/// No earlier attempt of the change can have been applied, so it is safe to send it again. This function reads the key
+/// and returns the request with the fresh causal context, which proves to the register that the change is new.
+///
+/// Returns `Err(None)` if the read failed. Returns `Err(Some(conflict))` if the change requires a version that has been
 /// replaced.
 async fn look_again(
     pool: &Arc<Pool>,
@@ -282,7 +287,8 @@ fn split(pool: &Pool, open: Vec<Open>, attempt: usize) -> Vec<Chunk> {
     chunks
 }
 
-/// The results of the `count` operations of a frame.
+/// Splits the reply to a frame into one result for each of its `count` operations. If the whole frame failed, each
+/// operation gets that error.
 fn results_of(answer: Result<Answer, Error>, count: usize) -> Vec<Result<Outcome, Error>> {
     match answer {
         Ok(Answer::Data(result)) => vec![result],

@@ -45,7 +45,8 @@ type Strength = (Level, QuorumKind);
 /// The cache that a client and its clones share.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    /// Whether the cache has had its first lookup. Until then, writes have nothing to invalidate and skip the mutex.
+    /// Whether the cache has ever been searched. While this is false the cache is empty, so writes skip the
+    /// invalidation and its mutex.
     is_used: AtomicBool,
     slices: Mutex<Shelves>,
     pub(crate) watched: WatchedCache,
@@ -93,7 +94,8 @@ struct Asked {
 pub(crate) enum CacheLookup<'a> {
     /// A hit: the cached result is recent enough.
     Answer(Get),
-    /// A recent enough get is in progress. If it ends without an answer, the reader must send its own.
+    /// Another caller's get for this key is in flight and is recent enough to share. The channel delivers its result.
+    /// If that get ends without a result, this caller must send its own.
     Coming(watch::Receiver<Option<Get>>),
     /// A miss: the caller must send the get and report its result.
     Nothing(CacheMiss<'a>),

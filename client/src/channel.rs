@@ -54,7 +54,7 @@ impl Channel {
     }
 }
 
-/// Adapts the socket to non-blocking `Write` calls.
+/// Implements `Write` for a tokio socket without waiting: a write that would block returns an error instead.
 struct Waitless<'a>(&'a TcpStream);
 
 impl Write for Waitless<'_> {

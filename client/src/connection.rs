@@ -42,7 +42,7 @@ pub(crate) enum Ask {
     Topology,
 }
 
-/// A request in the task's queue.
+/// A request that waits in the queue of a connection's task, together with the caller that awaits the reply.
 #[derive(Debug)]
 struct Command {
     ask: Ask,
@@ -89,7 +89,8 @@ impl Connection {
         Ok((Connection { address, version, commands }, routing))
     }
 
-    /// Sends a request and waits for its reply until `deadline` plus the grace period.
+    /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
+    /// server's own timeout reply can arrive.
     pub(crate) async fn ask(&self, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
         match self.ask_any(ask, deadline).await? {
             AnyAnswer::Public(answer) => Ok(answer),
@@ -145,7 +146,7 @@ fn lost(address: &Arc<str>, reason: impl ToString) -> Error {
     Error::ConnectionLost { address: address.clone(), reason: reason.to_string().into() }
 }
 
-/// A socket and its session.
+/// The socket of a client connection, together with its TLS and protocol state.
 struct Opening {
     stream: TcpStream,
     channel: Channel,
@@ -190,7 +191,7 @@ impl Opening {
         Ok(opening)
     }
 
-    /// Converts `moment` to the session's clock.
+    /// Converts `moment` to the time scale of the protocol session, which counts from `began_at`.
     fn clock(&self, moment: Instant) -> now::Instant {
         now::Instant::default() + moment.saturating_duration_since(self.began_at)
     }
@@ -340,7 +341,7 @@ impl Task {
         }
     }
 
-    /// Reads outstanding replies after the last handle was dropped.
+    /// Reads the replies that are still outstanding after the last `Connection` handle was dropped.
     async fn read_last(&mut self) -> Result<(), Error> {
         if timeout(Duration::from_secs(1), self.link.stream.readable()).await.is_err() {
             return Err(lost(&self.address, "this client closed the connection"));

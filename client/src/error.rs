@@ -119,15 +119,16 @@ pub enum BadInput {
     NoAddress,
 }
 
-/// Prefixes of the reason in [`Error::Rejected`] that mark two cases: the node refused the login, or this client
-/// refused the node. These cases are not separate variants, because existing programs match the released enum
-/// exhaustively.
+/// Prefixes of the reason text in [`Error::Rejected`]. `LOGIN_REFUSED` means that the node refused the login, and
+/// `NODE_REFUSED` that this client refused the node. They are not separate `Error` variants, because new variants would
+/// break programs that match the enum exhaustively.
 const LOGIN_REFUSED: &str = "login refused: ";
 const NODE_REFUSED: &str = "not connected: ";
 /// The prefix of the reason in `Error::Rejected` when a node's version is too old for the request.
 const REQUEST_REFUSED: &str = "refused: ";
 
-/// Why a connection could not be opened. If several nodes were tried, the variant that sorts last is reported.
+/// Why a connection could not be opened. If several nodes fail for different reasons, the reason that is declared last
+/// in this enum is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum NotOpened {
     /// The client refused this node; other nodes may be acceptable.
@@ -174,7 +175,8 @@ impl Error {
         Error::request_refused(&format!("keyspace {}", keyspace.escape_ascii()).into(), reason)
     }
 
-    /// Converts the error of a read that precedes a write, so that it reports [`Changed::Nothing`].
+    /// Converts the error of the read step of an operation that reads and then writes. The converted error reports
+    /// [`Changed::Nothing`], because the write was never sent.
     pub(crate) fn of_read(self) -> Error {
         match &self {
             Error::NoAnswer { address, .. } | Error::ConnectionLost { address, .. } => {

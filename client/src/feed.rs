@@ -66,8 +66,9 @@ pub enum FeedEvent {
     Progress {
         /// The position from which the feed can resume. Store it only after the earlier events have been applied.
         cursor: FeedCursor,
-        /// The time, on this process's clock, up to which the feed is complete: the earlier events cover all writes
-        /// that a strict majority acknowledged before it. It does not advance while keys move between nodes.
+        /// The time up to which the feed is complete, on this process's clock. Every write that a strict majority of
+        /// replicas acknowledged before this time is covered by an earlier event. The time does not advance while keys
+        /// move between nodes.
         current: Option<std::time::Instant>,
     },
 }

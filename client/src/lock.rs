@@ -128,8 +128,8 @@ impl Client {
     }
 }
 
-/// Waits until the lock might be free. If the watch does not work, as with nodes of version 0.1.0, waits for one
-/// backoff delay instead.
+/// Watches the lock `name` until it might be free. If the watch fails, for example because the nodes run version 0.1.0,
+/// sleeps for one backoff delay instead.
 async fn until_free(watch: &mut Watch, name: &[u8], backoff: &mut Backoff) {
     // Force a fresh read, because the lock may have been taken and released since the last event without producing a
     // new one.
@@ -230,7 +230,8 @@ impl Lease {
         Ok(is_held.then(|| sent_at + (self.duration - LEASE_MARGIN)))
     }
 
-    /// Renews the lease until it is lost or `released`, and then deletes the register if it still names this holder.
+    /// Keeps renewing the lease until the lock is lost or the `released` channel fires. Then deletes the lock's key,
+    /// unless it now belongs to another holder.
     async fn hold(self, valid_until: watch::Sender<Instant>, released: oneshot::Receiver<()>) -> Result<bool, Error> {
         let was_held = tokio::select! {
             _ = released => Instant::now() < *valid_until.borrow(),

@@ -106,8 +106,8 @@ impl Login {
         Ok(Login { tls: Some(Arc::new(config)), ..self })
     }
 
-    /// Asks nodes that have a `tls-cert` for their other certificate, which the CA of `rondo cluster ca` has signed.
-    /// Call it after [`Login::trust_pem`]; it has no effect without TLS.
+    /// Asks each node for its certificate from the cluster's own CA (see `rondo cluster ca`), even if the node has
+    /// another one configured with `tls-cert`. Call it after [`Login::trust_pem`]; it has no effect without TLS.
     #[must_use]
     pub fn request_cluster_certificate(mut self) -> Login {
         if let Some(config) = &mut self.tls {

@@ -17,7 +17,7 @@ const LATENCY: &str = "rondo_client_latency_seconds";
 const CONNECTIONS: &str = "rondo_client_connections";
 const CONNECTIONS_OPENED: &str = "rondo_client_connections_opened_total";
 
-/// The values of the label `operation`.
+/// The kind of a request, as reported in the metric label `operation`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RequestKind {
     Get,
@@ -80,7 +80,8 @@ pub(crate) struct ClientMetrics {
 }
 
 impl ClientMetrics {
-    /// Resolves the handles with the current recorder. They are no-ops if none is installed.
+    /// Obtains the metric handles from the currently installed `metrics` recorder. The handles do nothing if no
+    /// recorder is installed.
     pub(crate) fn new() -> ClientMetrics {
         describe();
         let requests = KINDS.map(|operation| {

@@ -31,7 +31,7 @@ impl Context {
         self.0.is_empty()
     }
 
-    /// Returns the bytes for a request, or an error if they are too long.
+    /// Returns the context's bytes for use in a request, or an error if they exceed `CONTEXT_BYTES_MAX`.
     pub(crate) fn checked(self) -> Result<Bytes, BadInput> {
         if self.0.len() > CONTEXT_BYTES_MAX { Err(BadInput::Context { bytes: self.0.len() }) } else { Ok(self.0) }
     }
@@ -47,7 +47,8 @@ pub struct Get {
     pub context: Context,
     /// The earliest expiry time of the values, by the cluster's clocks; `None` if none expires.
     pub expires_at: Option<SystemTime>,
-    /// The coordinator, epoch and replica counts of the request.
+    /// How the request was executed: the coordinating node, the topology epoch, and how many replicas were required and
+    /// answered.
     pub receipt: Receipt,
 }
 
@@ -68,10 +69,11 @@ impl Get {
 pub struct Written {
     /// The context for the next write of this key. Empty if it did not fit into a batch reply.
     pub context: Context,
-    /// The coordinator, epoch and replica counts of the request.
+    /// How the request was executed: the coordinating node, the topology epoch, and how many replicas were required and
+    /// answered.
     pub receipt: Receipt,
-    /// The number of live versions after the write. If it is above 1, `context` covers siblings that this writer may
-    /// not have seen. A put with that context would replace them, so get and merge them first.
+    /// The number of live versions of the key after the write. More than 1 means that the key has siblings, which this
+    /// writer may not have seen. A put with `context` would replace them too, so read and merge them first.
     pub versions: u16,
 }
 
@@ -87,7 +89,8 @@ pub struct Change {
     pub value: Option<Bytes>,
     /// The context for the next write of this key.
     pub context: Context,
-    /// The coordinator, epoch and replica counts of the request.
+    /// How the request was executed: the coordinating node, the topology epoch, and how many replicas were required and
+    /// answered.
     pub receipt: Receipt,
 }
 
@@ -204,8 +207,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Converts the outcome to the kind that the caller requested. A put or delete of a register is sent as a change:
-    /// its success becomes `Written`, and a conflict (an outdated context) becomes `BadContext`.
+    /// Converts the outcome to the kind that the caller requested. In a register keyspace, a put or delete is sent as a
+    /// register change. Unless `is_change` is true, an applied change is therefore converted back to `Written`, and a
+    /// conflict (an outdated context) to the error `BadContext`.
     pub(crate) fn for_whom(self, is_change: bool) -> Result<Outcome, Error> {
         match self {
             Outcome::Change(Change { is_made: false, .. }) if !is_change => {
@@ -218,7 +222,8 @@ impl Outcome {
         }
     }
 
-    /// The coordinator, epoch and replica counts of the request.
+    /// Returns how the request was executed: the coordinating node, the topology epoch, and how many replicas were
+    /// required and answered.
     pub fn receipt(&self) -> &Receipt {
         match self {
             Outcome::Get(get) => &get.receipt,

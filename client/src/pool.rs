@@ -46,7 +46,8 @@ pub(crate) struct Pool {
     routing: RwLock<Arc<Routing>>,
     refreshed_at: Mutex<Option<Instant>>,
     budget: Mutex<RetryBudget>,
-    /// Idle client ids for register changes, each with the sequence number of its next change.
+    /// The client ids that no register change is using at the moment, each with its next sequence number. Registers use
+    /// the id and the number to detect duplicate changes.
     changers: Mutex<Vec<(u64, u64)>>,
     pub(crate) started_at: Instant,
 }
@@ -56,8 +57,8 @@ pub(crate) struct Pool {
 struct Shunned {
     until: Instant,
     time: Duration,
-    /// The error, if the node refused the login or the client refused the node. Until the penalty expires, this error
-    /// is returned without reconnecting.
+    /// The connection error, if the node refused the login or the client refused the node. While the address is being
+    /// avoided, this error is returned without reconnecting.
     rejection: Option<Error>,
 }
 
@@ -111,8 +112,9 @@ impl Pool {
         self.routing.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the targets for a token, best first: the preferred `neighbour` node if there is one, the preference
-    /// list, then all other nodes. Each retry rotates the list by one; `attempt` counts from 1.
+    /// Returns the nodes and shards to try for a key's token, best first. The preferred node (`neighbour`) comes first
+    /// if there is one, then the key's preference list, then all other nodes. Each retry rotates the list by one;
+    /// `attempt` counts from 1.
     pub(crate) fn targets(&self, token: Token, attempt: usize) -> Vec<Target> {
         let routing = self.routing();
         let vnode = routing.ring().vnode(token);
@@ -262,8 +264,8 @@ impl Pool {
         lock(&self.shunned).insert(address.clone(), Shunned { until: Instant::now() + time, time, rejection });
     }
 
-    /// Penalises an unreachable address, doubling the period with each consecutive failure. A powered-off machine does
-    /// not refuse connections, so each attempt waits for the connect timeout.
+    /// Marks an unreachable address to be tried last, for a period that doubles with each consecutive failure. Attempts
+    /// are expensive: a powered-off machine does not refuse connections, so each one waits for the connect timeout.
     fn shun_unreachable(&self, address: &Arc<str>) {
         let time = match lock(&self.shunned).get(address) {
             Some(Shunned { until, time, .. }) if Instant::now() < *until => *time,
@@ -273,7 +275,8 @@ impl Pool {
         self.shun(address, time, None);
     }
 
-    /// Returns the recent rejection for `address`, if its penalty still applies.
+    /// Returns the error with which a connection to `address` was recently rejected, or `None` if the address may be
+    /// tried again.
     fn rejection(&self, address: &Arc<str>) -> Option<Error> {
         let shunned = lock(&self.shunned);
         shunned.get(address).filter(|shunned| Instant::now() < shunned.until)?.rejection.clone()
@@ -351,8 +354,9 @@ impl Pool {
         may_retry.then_some(after)
     }
 
-    /// Takes a client id and sequence number for a register change. Concurrent changes need different ids, because a
-    /// register that sees a higher sequence number for an id considers that id's earlier change abandoned.
+    /// Takes a client id and sequence number, which together identify a register change. Concurrent changes need
+    /// different ids: when a register sees a higher sequence number for an id, it treats that id's earlier change as
+    /// abandoned.
     pub(crate) fn take_changer(&self) -> (u64, u64) {
         lock(&self.changers).pop().unwrap_or_else(|| (RandomState::new().hash_one(self.started_at), 0))
     }

@@ -115,17 +115,18 @@ fn is_the_nodes_own_trouble(error: &Error) -> bool {
 /// accrue over time, so that a client with little traffic can retry.
 #[derive(Clone, Debug)]
 pub struct RetryBudget {
-    /// The current balance, in thousandths of a retry so that the arithmetic is exact.
+    /// The balance of the retry budget, in thousandths of a retry so that the arithmetic is exact.
     millis_of_retries: u64,
     last_drip: Duration,
     refused: u64,
 }
 
-/// Tokens added per first attempt, in thousandths of a retry: one retry per five requests in the long run.
+/// The amount that each new request adds to the retry budget, in thousandths of a retry. This allows one retry per five
+/// requests in the long run.
 const DEPOSIT_MILLIS: u64 = 200;
 /// The cost of one retry, in thousandths of a retry.
 const RETRY_MILLIS: u64 = 1_000;
-/// Refill per second, in thousandths of a retry: ten retries.
+/// The amount added to the retry budget every second, in thousandths of a retry. This equals ten retries per second.
 const DRIP_MILLIS_PER_SECOND: u64 = 10_000;
 /// Capacity of the retry token bucket, in thousandths of a retry. It is large because a node failure under full load
 /// fails all requests in flight at the same time.

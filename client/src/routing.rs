@@ -46,7 +46,7 @@ impl Routing {
         Ok(Routing { cluster_id, epoch, sync, troubles: Troubles::default(), extras: None, ring, nodes, keyspaces })
     }
 
-    /// Attaches the health that the node has reported with this topology.
+    /// Adds the health information that the node sent together with this topology.
     pub(crate) fn with_health(self, troubles: Troubles, extras: Option<HelloExtras>) -> Routing {
         Routing { troubles, extras, ..self }
     }
@@ -117,8 +117,8 @@ impl Routing {
         self.nodes.iter().filter_map(|node| node.client_addr.as_ref())
     }
 
-    /// True if this topology should replace `current`: its epoch is higher, or the epoch is equal and it has different
-    /// node details with at least as many known addresses and shard counts.
+    /// Returns true if this topology should replace `current`. A higher epoch always wins. Within the same epoch, it
+    /// wins if its node details differ and it knows the address and shard count of at least as many nodes.
     pub fn is_better_than(&self, current: &Routing) -> bool {
         let is_known = |node: &&TopologyNode| node.client_addr.is_some() && node.shards.is_some();
         let known = |routing: &Routing| routing.nodes.iter().filter(is_known).count();

@@ -1,5 +1,9 @@
 //! Read-modify-write that loses no concurrent write.
 //!
+//! The client reads the key, and the caller computes the new value. In a siblings keyspace, the value is written with
+//! the causal context of the read. In a register keyspace, it is written only if the version is unchanged; otherwise
+//! the update starts again.
+//!
 //! ```text
 //! get ──► the caller computes ──► siblings: put with the context of the get ──► done
 //!  ▲                          ╰─► register: change if the version is unchanged ──► done
@@ -112,8 +116,9 @@ impl Update {
         &self.values
     }
 
-    /// Replaces [`Update::values`] with `value`; `None` deletes them. Returns false if another client has changed the
-    /// register: nothing was written, and `values` returns the new state.
+    /// Writes `value` in place of the values that were read ([`Update::values`]); `None` deletes them. In a register
+    /// keyspace, returns false if another client has changed the key since the read. Nothing is written then, and
+    /// `values` returns the key's new state.
     ///
     /// # Errors
     /// As [`Client::update`].

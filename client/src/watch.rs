@@ -41,8 +41,9 @@ pub enum WatchEvent {
         /// The state, as a get returns it. It has no values if the key is absent, deleted or expired.
         get: Get,
     },
-    /// The earlier events cover all writes that a strict majority acknowledged before `as_of`. The first such event
-    /// follows the first states of all keys. On a healthy cluster the next one comes within about 20 seconds.
+    /// The watch is up to date as of `as_of`: earlier events cover every write that a strict majority of replicas
+    /// acknowledged before that time. This event first occurs once all keys have reported their initial state. On a
+    /// healthy cluster it repeats within about 20 seconds.
     Current {
         /// The time up to which the watch is up to date, on this process's clock.
         as_of: std::time::Instant,
@@ -122,8 +123,8 @@ impl Watch {
         self
     }
 
-    /// Like `next`, but also returns the time at which the event was known to be current, measured from the creation of
-    /// the connection pool.
+    /// Like `next`, but also returns when the event was known to be up to date. That time is given as a duration since
+    /// the creation of the connection pool.
     async fn next_with_time(&mut self) -> Result<(WatchEvent, Duration), Error> {
         let age = |time: now::Instant| time - now::Instant::default();
         loop {

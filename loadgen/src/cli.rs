@@ -124,7 +124,8 @@ pub(crate) struct CommonArguments {
     /// CPUs to pin the threads to, one per thread [default: not pinned]
     #[arg(long, value_name = "CPU,…", value_delimiter = ',')]
     pub(crate) cpus: Vec<usize>,
-    /// Requests in flight per connection: the constant number in a closed loop, the maximum in an open loop
+    /// Requests in flight per connection: kept constant in a closed loop (no fixed rate), an upper limit in an open
+    /// loop (fixed rate)
     #[arg(short = 'd', long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=CONNECTION_IN_FLIGHT_MAX as i64))]
     pub(crate) depth: Option<u16>,
     /// Send each request to any node and shard instead of the owner of its key
@@ -172,8 +173,8 @@ pub(crate) struct ValueArguments {
 /// Arguments of a timed run: rate, operation mix, duration and objectives.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArguments {
-    /// Total requests per second (open loop) [default: as fast as replies arrive (closed loop)]; `find-peak` starts at
-    /// this rate; `step` uses it as the peak instead of searching
+    /// Total requests per second (open loop). For `find-peak` this is the starting rate; for `step` it is the peak
+    /// rate, which is then not searched for [default: as fast as replies arrive (closed loop)]
     #[arg(long, value_name = "PER_SECOND", value_parser = |text: &str| parse_number(text, 0.001, 1e9))]
     pub(crate) rate: Option<f64>,
     /// How requests of an open loop arrive

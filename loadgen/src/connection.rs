@@ -1,4 +1,7 @@
-//! One connection of a thread: a non-blocking socket that is reopened whenever it is lost.
+//! One connection of a load generator thread: a non-blocking socket that is reopened whenever it is lost.
+//!
+//! A connection is disconnected (`Apart`), performing the handshake (`Greeting`), or `Open`. If it is lost or the
+//! handshake times out, it reconnects after a short delay.
 //!
 //! ```text
 //! apart ──a moment later──► greeting ──welcome──► open
@@ -30,7 +33,7 @@ pub(crate) enum Connection {
     Apart { again_at: Instant },
     /// The handshake is in progress and must complete by `until`.
     Greeting { socket: Socket, dialogue: Box<Dialogue<Operation>>, hello: Vec<u8>, until: Instant },
-    /// Connected. The worker owns the protocol state.
+    /// The connection is established. Its protocol state has been handed to the thread's `Worker`.
     Open { socket: Socket },
 }
 
@@ -75,8 +78,9 @@ impl Connection {
         matches!(self, Connection::Greeting { .. })
     }
 
-    /// Starts a non-blocking connect and registers the socket with `epoll` under the number `lane`. Without a `login`,
-    /// the target is a Redis server. Name resolution blocks, but members usually have IP addresses.
+    /// Starts a non-blocking connect, and registers the socket with `epoll` under the connection's slot number `lane`.
+    /// A `login` of `None` means that the target is a Redis server. Resolving a host name blocks the thread, but
+    /// cluster members usually have IP addresses.
     pub(crate) fn open(
         target: &Target,
         login: Option<&Login>,

@@ -18,16 +18,16 @@ use crate::measure::Measured;
 pub(crate) struct Trial {
     pub(crate) rate: f64,
     pub(crate) is_held: bool,
-    /// The measured value for each objective, and any other reasons for failure.
+    /// Text for the report: the measured value of each objective, and any other reasons why the trial failed.
     pub(crate) found: Vec<String>,
 }
 
-/// The result of a search.
+/// The result of the search for the highest request rate that meets the objectives.
 #[derive(Debug)]
 pub(crate) struct Peak {
-    /// The highest rate that passed.
+    /// The highest request rate that met the objectives, per second. `None` means that no rate did.
     pub(crate) rate: Option<f64>,
-    /// The measurement at that rate.
+    /// The measurement of the trial with the highest rate that met the objectives.
     pub(crate) best: Option<Measured>,
     pub(crate) trials: Vec<Trial>,
 }
@@ -73,12 +73,12 @@ pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     Trial { rate, is_held: is_sent && measured.is_good(), found }
 }
 
-/// The state of the search: the bounds on the peak so far.
+/// The state of the search for the peak request rate: the highest rate that passed and the lowest that failed so far.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Search {
-    /// The highest rate that passed; 0 if none did.
+    /// The highest request rate whose trial passed, per second; 0 if none did.
     held: f64,
-    /// The lowest rate that failed twice.
+    /// The lowest request rate whose trial failed twice, per second.
     missed: Option<f64>,
     next: f64,
     /// Whether the rate `next` has already failed once and is being tried again.

@@ -36,14 +36,15 @@ pub(crate) const SIGNAL_TICK: Duration = Duration::from_millis(100);
 pub(crate) const ANSWERS_AFTER_INTERRUPT: Duration = Duration::from_secs(1);
 /// Capacity of the channel for the threads' reports.
 pub(crate) const REPORTS_MAX: usize = 1024;
-/// Maximum number of wrong keys listed by name; the rest are only counted.
+/// Maximum number of keys that failed verification to list by name; the rest are only counted.
 pub(crate) const BAD_KEYS_SHOWN: usize = 20;
 /// If writes from two different runs began within this time of each other, they may have been applied in either order.
 /// The value is the usual request timeout.
 pub(crate) const CONCURRENT_WITHIN: Duration = Duration::from_secs(2);
 /// How often the exporter moves latency samples into buckets. Until then each sample takes 16 bytes.
 pub(crate) const METRICS_UPKEEP: Duration = Duration::from_secs(1);
-/// How long the threads may send no report before the run is aborted: longer than any timeout and retry.
+/// How long the main thread waits for a report from the worker threads before it aborts the run. It is longer than any
+/// request timeout and retry period.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// Size in bytes of the stamp, the header of a value that holds its checksum, key index and sequence number. A shorter
@@ -56,9 +57,11 @@ pub(crate) const RESULT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// If a thread is busy for more than this fraction of the time, the load generator is the bottleneck.
 pub(crate) const BUSY_SHARE_MAX: f64 = 0.97;
-/// If the p99 send lag exceeds this fraction of the p99 latency, the load generator is the bottleneck.
+/// Threshold for reporting the load generator as the bottleneck: the p99 send lag (how late requests were sent) as a
+/// fraction of the p99 latency.
 pub(crate) const LAG_SHARE_MAX: f64 = 0.5;
-/// Relative precision of the peak search: it ends when a rate at most this much higher has failed.
+/// Relative precision of the search for the peak rate. The search ends when the lowest failing rate is within this
+/// fraction of the highest passing rate.
 pub(crate) const PEAK_PRECISION: f64 = 0.05;
 /// Maximum number of trials in a peak search.
 pub(crate) const TRIALS_MAX: usize = 30;

@@ -33,7 +33,8 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<()> {
     exporter.install().map_err(|error| io::Error::other(format!("--metrics-listen {address}: {error}")))
 }
 
-/// Runs `connect` with metrics disabled. Its client only fetches the topology and is not part of the load.
+/// Runs `connect` with metrics disabled. The client that it creates only fetches the topology, so its requests must not
+/// be counted as load.
 pub(crate) fn unobserved<T>(connect: impl FnOnce() -> T) -> T {
     metrics::with_local_recorder(&NoopRecorder, connect)
 }

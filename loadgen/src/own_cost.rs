@@ -22,9 +22,10 @@ pub(crate) struct OwnCost {
 /// Samples a thread's scheduler statistics at the start and end of the measured window.
 #[derive(Default, Debug)]
 pub(crate) struct ThreadClock {
-    /// The samples at the start and end of the window, with their times.
+    /// The thread's scheduler statistics at the start and at the end of the measured window, each with the time of the
+    /// sample.
     readings: Vec<(u64, Account)>,
-    /// The sample at the last report.
+    /// The time of the thread's last progress report, and its scheduler statistics at that time.
     last: (u64, Account),
 }
 
@@ -35,8 +36,8 @@ struct Account {
 }
 
 impl ThreadClock {
-    /// Takes a sample if a boundary of the window has passed. The measured thread must call it every few milliseconds.
-    /// All times are nanoseconds since the start.
+    /// Samples the thread's scheduler statistics if the measured window has just started or ended. The measured thread
+    /// must call this every few milliseconds. All times are in nanoseconds since the start of the run.
     pub(crate) fn look(&mut self, (start, end): (u64, u64), now: u64) {
         let border = [start, end].get(self.readings.len()).copied();
         if border.is_some_and(|border| border <= now) {

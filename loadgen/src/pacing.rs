@@ -25,7 +25,7 @@ pub(crate) struct Pacing {
     arrivals: Arrivals,
     /// Mean interval between requests, in nanoseconds.
     interval: f64,
-    /// When the first request is due.
+    /// When the first request is due, in nanoseconds since the start of the run.
     phase: f64,
     due: f64,
     taken: u64,

@@ -30,9 +30,9 @@ pub(crate) struct Plan {
     /// The options for written values. `None` if the command writes nothing.
     pub(crate) values: Option<ValueArguments>,
     pub(crate) nanos: PlanNanos,
-    /// Whether to model callers that give up. If set, an operation fails once its timeout has passed, counted from its
-    /// scheduled time. It also fails immediately if all connections are full. Otherwise requests would queue in the
-    /// load generator, and the server would be blamed for that delay.
+    /// Whether to simulate callers that give up. If true, an operation fails once its timeout has passed, counted from
+    /// its scheduled time. It also fails immediately if all connections are full. This prevents requests from queueing
+    /// in the load generator, where their delay would be blamed on the server.
     pub(crate) callers_leave: bool,
     /// The time of the interrupt, in nanoseconds since the start. No operation is started or retried afterwards.
     pub(crate) interrupted_at: OnceLock<u64>,
@@ -59,8 +59,8 @@ pub(crate) enum Work {
     Verify { keys: Vec<u64>, record: Option<Record> },
 }
 
-/// Default numbers of requests in flight per connection: for a closed loop, for `load` and `verify`, and for an open
-/// loop.
+/// The default number of requests in flight per connection in a closed loop. `BULK_DEPTH` is the default for `load` and
+/// `verify`, and `OPEN_DEPTH` for an open loop.
 const CLOSED_DEPTH: usize = 1;
 const BULK_DEPTH: usize = 32;
 const OPEN_DEPTH: usize = rondo_client::limits::IN_FLIGHT_MAX;
@@ -134,7 +134,7 @@ impl Plan {
         self.common.depth.map_or(usual, usize::from)
     }
 
-    /// Connections that one thread opens to each of `targets` targets.
+    /// Returns how many connections one thread opens to each target (a shard of a node), given the number of targets.
     pub(crate) fn connections_per_target(&self, targets: usize) -> usize {
         (self.common.connections.get() / (self.threads() * targets.max(1))).max(1)
     }

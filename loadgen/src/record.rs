@@ -19,24 +19,25 @@ const TITLE: &str = "rondo-loadgen record 1";
 /// The recorded writes of one key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KeyRecord {
-    /// The latest acknowledged write.
+    /// The sequence number of the key's latest acknowledged write.
     pub(crate) acknowledged: Option<u64>,
     /// The sequence numbers of the latest acknowledged write and of those shortly before it. They distinguish a stale
     /// value written by the recorded run from a concurrent write by another run.
     pub(crate) recent: Vec<u64>,
-    /// Writes whose outcome is unknown.
+    /// The sequence numbers of the key's writes whose outcome is unknown.
     pub(crate) unknown: Vec<u64>,
 }
 
 impl KeyRecord {
-    /// True if the write `sequence` is not in the record and began at about the same time as the latest acknowledged
-    /// one.
+    /// Returns true if the write `sequence` appears to come from another, concurrent run. That is the case if it is not
+    /// in the record and began at about the same time as the write `acknowledged`.
     fn is_of_another_run(&self, sequence: u64, acknowledged: u64) -> bool {
         is_concurrent(sequence, acknowledged) && !self.recent.contains(&sequence)
     }
 }
 
-/// True if two writes may have been concurrent. A sequence is the write's start time in nanoseconds.
+/// Returns true if two writes began so close together that they may have been concurrent. The arguments are their
+/// sequence numbers, which are start times in nanoseconds.
 fn is_concurrent(earlier: u64, later: u64) -> bool {
     later.saturating_sub(earlier) < CONCURRENT_WITHIN.as_nanos() as u64
 }

@@ -6,7 +6,7 @@ use rondo_client::Routing;
 use rondo_client::routing::Target;
 use rondo_protocol::ring::{Token, VNode, VNodeBits};
 
-/// The index of a target, and of the group of connections to it.
+/// Identifies a target (a shard of a node), and the group of connections to it, by its index in the list of targets.
 pub(crate) type Group = usize;
 
 /// The routing table: maps each key to its connection groups, best first.
@@ -20,7 +20,8 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Builds the table from `routing`. New targets are appended to `targets`, so existing indices stay valid.
+    /// Builds the table that maps keys to connections from the topology `routing`. Newly seen targets (shards of nodes)
+    /// are appended to `targets`, so that existing indices into it stay valid.
     pub(crate) fn new(routing: &Routing, is_routed: bool, targets: &mut Vec<Target>) -> Routes {
         let bits = routing.ring().bits();
         let mut numbers: AHashMap<Target, Group> = targets.iter().cloned().zip(0..).collect();
@@ -46,7 +47,8 @@ impl Routes {
         Routes { bits, lists_of_vnodes, lists }
     }
 
-    /// The groups for a key, best first.
+    /// Returns the connection groups that can serve the key with this token, best first. Each group leads to one target
+    /// (a shard of a node).
     pub(crate) fn groups(&self, token: Token) -> &[Group] {
         let list = self.lists_of_vnodes.get(usize::from(self.bits.vnode(token).0));
         &self.lists[list.map_or(0, |list| *list as usize)]

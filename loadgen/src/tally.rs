@@ -32,7 +32,7 @@ pub(crate) struct Tally {
     pub(crate) late_answers: u64,
     /// Connections that ended while they were in use.
     pub(crate) connections_lost: u64,
-    /// Requests that were due in the measured window and not sent until it was over.
+    /// The number of requests that were scheduled within the measured window but were still unsent when it ended.
     pub(crate) behind: u64,
     /// Requests that were due and never sent.
     pub(crate) unsent: u64,
@@ -144,7 +144,7 @@ impl Tally {
         self.failures.values().sum()
     }
 
-    /// The failures by kind and name.
+    /// Iterates over the failures as tuples of operation kind, error name and count.
     pub(crate) fn failures(&self) -> impl Iterator<Item = (Kind, &'static str, u64)> {
         self.failures.iter().map(|((kind, failure), count)| (*kind, *failure, *count))
     }

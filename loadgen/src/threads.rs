@@ -27,11 +27,11 @@ use crate::worker::{Recent, Worker};
 /// Messages from a worker thread to [`Watch`](crate::watch::Watch), which collects the results on the main thread.
 #[derive(Debug)]
 pub(crate) enum Report {
-    /// The first connection is open.
+    /// The thread has opened its first connection and is ready to start the run.
     Ready,
     /// The thread's results since its previous report, sent about once a second.
     Recent(Box<Recent>),
-    /// The last message of a thread, with the time since the start.
+    /// The last message of a thread, with its final results. `after` is the time since the start of the run.
     Finished {
         measured: Box<Tally>,
         own_cost: OwnCost,
@@ -75,7 +75,7 @@ struct Thread {
     epoll: OwnedFd,
     input: Input,
     clock: ThreadClock,
-    /// The origin of the sessions' clock: all session times are measured from this instant.
+    /// The instant from which the protocol sessions of this thread count their time.
     began_at: Instant,
     /// The start of the run, once all threads are ready.
     started_at: Option<Instant>,
@@ -149,7 +149,7 @@ impl Thread {
         self.started_at.map_or(0, |started_at| started_at.elapsed().as_nanos() as u64)
     }
 
-    /// Converts `moment` to the sessions' clock.
+    /// Converts `moment` to the time scale of the protocol sessions, which counts from `began_at`.
     fn session_clock(&self, moment: Instant) -> now::Instant {
         now::Instant::default() + moment.saturating_duration_since(self.began_at)
     }

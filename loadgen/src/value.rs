@@ -1,7 +1,8 @@
-//! Self-describing values, which let a reader detect stale, foreign and damaged data.
+//! Self-describing values, which let a reader detect stale data, damaged data, and data from other writers.
 //!
-//! `u64 XXH3-64 of all that follows | u64 key index | u64 sequence | fill`, little-endian. The fill is random, so that
-//! no layer can compress it, and is derived from key and sequence, so that a value can be generated again.
+//! A value starts with three little-endian `u64` fields: the XXH3-64 checksum of the rest of the value, the key index,
+//! and the write's sequence number. Filler bytes follow. They are pseudo-random, so that no layer can compress them.
+//! They are derived from the key and the sequence number, so that a value can be generated again.
 
 use rand::RngExt;
 use twox_hash::XxHash3_64;
@@ -76,9 +77,12 @@ pub(crate) fn read_value(value: &[u8], key_index: u64) -> Result<Option<Stamp>, 
     if stamp.key_index == key_index { Ok(Some(stamp)) } else { Err(Wrong::OfOtherKey) }
 }
 
-/// Guesses whether a value with a wrong checksum is a corrupted value of `key_index`, not one from another writer.
-/// Returns true if its header names that key, if only the header's key field is wrong, or if it begins with zeros like
-/// a lost disk block.
+/// Guesses whether a value with a wrong checksum was written by the load generator for `key_index` and then corrupted.
+/// The alternative is that another program wrote it. Returns true in these cases:
+///
+/// - The value's header names that key.
+/// - Only the key field of the header is wrong.
+/// - The value begins with zeros, like a lost disk block.
 fn was_stamped(value: &[u8], key_index: u64) -> bool {
     let (checksum, rest) = value.split_at(8);
     let mut renamed = rest.to_vec();

@@ -132,7 +132,7 @@ impl<'a> Watch<'a> {
         self.end(measured, own_cost, took)
     }
 
-    /// Nanoseconds since the start.
+    /// Returns the nanoseconds since the start of the run.
     fn now(&self) -> u64 {
         self.started_at.elapsed().as_nanos() as u64
     }

@@ -16,7 +16,8 @@ const PIECE_BYTES: usize = 8 * 1024;
 pub struct TextReader<R> {
     source: R,
     encoding: Option<Encoding>,
-    /// Decoded UTF-8. The bytes from index `handed_on` have not been returned yet.
+    /// Input that has been converted to UTF-8. The bytes from index `handed_on` onwards have not been returned to the
+    /// caller yet.
     ready: Vec<u8>,
     handed_on: usize,
     /// UTF-16 bytes that do not form a complete character yet.
@@ -113,7 +114,7 @@ impl<R: Read> Read for TextReader<R> {
     }
 }
 
-/// Reads once, retrying if a signal interrupts the call.
+/// Calls `source.read` once, and retries if a signal interrupts the call.
 fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         match source.read(buffer) {

@@ -32,7 +32,7 @@ struct Queue {
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Completions(Arc<Queue>);
 
-/// A call in progress.
+/// A handle to an asyncio call that is running as a background task. It can abort the task.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Running(ProcessLocal<AbortHandle>);
 
@@ -45,7 +45,8 @@ impl Completions {
         Ok(Completions(Arc::new(Queue { completed: Mutex::default(), writer, reader })))
     }
 
-    /// The descriptor that becomes readable when [`Completions::deliver`] has work.
+    /// Returns the file descriptor for the asyncio event loop to watch. It becomes readable when completed calls are
+    /// waiting for [`Completions::deliver`].
     fn fileno(&self) -> RawFd {
         self.0.reader.as_raw_fd()
     }

@@ -1,4 +1,5 @@
-//! A request that has not started yet.
+//! Defines `Call`, a client request that has been prepared but not started. Python code runs it by blocking on it or by
+//! awaiting it.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};

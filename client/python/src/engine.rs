@@ -18,14 +18,15 @@ use tokio::sync::{OnceCell, watch};
 
 use crate::reply::invalid_argument;
 
-/// How often the background thread drives an idle runtime. This is often enough for the connections' timers, which fire
-/// every 500 ms.
+/// How often the background thread polls the tokio runtime while the client is idle. This is often enough for the
+/// connections' timers, which fire every 500 ms.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-/// If the runtime has been idle for this long, a call first checks for closed connections, so that it does not write to
-/// one.
+/// If the tokio runtime has been idle for this long, the next call first processes pending socket events. This keeps it
+/// from writing to a connection that has been closed meanwhile.
 const STALE_AFTER: Duration = Duration::from_millis(1);
 
-/// The settings of a client and its engine (runtime and connections), which is started by the first call.
+/// Holds a client's addresses and login, and its engine (the tokio runtime and the connections). The first call starts
+/// the engine.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Connections {
     addresses: Vec<String>,
@@ -38,13 +39,14 @@ pub struct Connections {
 pub struct Engine {
     pub runtime: Arc<Runtime>,
     pub connector: Arc<Connector>,
-    /// The number of live `Demand` guards. The background thread exits when this sender is dropped.
+    /// The number of live `Demand` guards, which ask the background thread to keep the runtime running. The thread
+    /// exits when this sender is dropped.
     demands: watch::Sender<usize>,
     background: Thread,
     driven_at: Mutex<Instant>,
 }
 
-/// The Rust client, which connects when it is first needed.
+/// Holds the underlying Rust client, and connects it to the cluster on first use.
 pub struct Connector {
     addresses: Vec<String>,
     login: Login,
@@ -126,7 +128,8 @@ impl Engine {
         Demand(Arc::clone(self))
     }
 
-    /// Updates the count of `Demand` guards. Notifies the background thread only when the count reaches zero.
+    /// Updates the number of `Demand` guards, which keep the runtime running between calls. Notifies the background
+    /// thread only when the number reaches zero.
     fn change_demands(&self, change: impl FnOnce(usize) -> usize) {
         self.demands.send_if_modified(|count| {
             *count = change(*count);

@@ -21,7 +21,8 @@ pub enum Source {
 
 pub enum Event {
     Key(Bytes, Get),
-    /// A feed event that carries no key: the name of its class in `rondo._results`, and its feed cursor, if any.
+    /// A change feed event that is not about a key. Holds the name of its Python class in `rondo._results`, and the
+    /// feed cursor if the event has one.
     Mark(&'static str, Option<String>),
     /// The message of a retryable error. The event stream continues after it.
     Stalled(String),

@@ -1,4 +1,4 @@
-//! The state of an update in progress and of a held lock.
+//! Python handles for a read-modify-write update in progress and for a held distributed lock.
 
 use std::sync::{Arc, Mutex};
 
@@ -14,8 +14,8 @@ use crate::reply::{Failure, Reply, list_of};
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Update(ProcessLocal<(Arc<tokio::sync::Mutex<rondo_client::Update>>, Arc<Engine>)>);
 
-/// A held lock. Its `Demand` keeps the runtime running between calls, so that the lease is renewed. A forked child does
-/// not hold its parent's lock.
+/// A distributed lock that this process holds. Its `Demand` guard keeps the tokio runtime running between Python calls,
+/// so that the lease is renewed. A forked child does not hold its parent's lock.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Lock {
     #[pyo3(get)]

@@ -1,4 +1,5 @@
-//! The requests of a client, with the options of one keyspace.
+//! The `Keyspace` class, which builds the requests of the Python client with the read and write options of one
+//! keyspace.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,13 +16,14 @@ use crate::handles::{Lock, Update};
 pub enum Reply {
     Flag(bool),
     Seconds(f64),
-    /// The result of a get whose caller wants only the value. Siblings raise an exception.
+    /// The result of a get whose caller wants only the value. If the key has siblings (concurrent values), an exception
+    /// is raised instead.
     Value(Get),
     Outcome(Outcome),
     /// The results of a batch, returned as a list with a result or an exception for each operation.
     Batch(Vec<Result<Reply, Failure>>),
-    /// The results of a batch that raises an exception if any operation failed. A write with an unknown outcome takes
-    /// precedence over other errors.
+    /// The results of a batch whose caller wants an exception if any operation failed. If several failed, a write with
+    /// an unknown outcome is reported in preference to other errors.
     All(Vec<Result<Reply, Failure>>),
     Keys(Keys),
     Update(Box<rondo_client::Update>),

@@ -102,7 +102,7 @@ pub(super) fn outcome_of_keys(KeysReply { receipt, next, keys }: KeysReply) -> O
     Outcome::Get(Get { values: keys, context, expires_at: None, receipt })
 }
 
-/// The outcome of one request on a key.
+/// Converts the server's reply to a single-key request into an `Outcome` or an error.
 pub(crate) fn outcome_of(answer: DataAnswer) -> Result<Outcome, Error> {
     let context = |bytes: Bytes| Context::from_bytes(bytes);
     match answer {

@@ -58,7 +58,7 @@ pub struct Session<T> {
     in_flight_max: usize,
     unanswered: Unanswered<T>,
     buffer: BytesMut,
-    /// The estimate of the node's clock.
+    /// An estimate of the connected node's clock, used to convert request deadlines to that clock.
     clock: RemoteClock,
     is_reading_clock: bool,
     late_answers: u64,
@@ -184,8 +184,8 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a watch request to `out`. If the request is a read, `until` is its deadline. The reply can only be
-    /// received through [`Session::next_answer`].
+    /// Appends a watch request, either a long poll for changes or a read of a key, to `out`. The deadline `until`
+    /// applies only to a read. The reply can only be received through [`Session::next_answer`].
     pub(crate) fn watch(
         &mut self,
         query: &FollowerQuery,

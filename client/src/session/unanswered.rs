@@ -5,8 +5,9 @@ use rondo_protocol::ticket::Ticket;
 
 use super::RequestId;
 
-/// Bits of a request id that hold its slot number. The other bits hold the slot's generation, so that a late reply
-/// cannot match a later request. Slots count from 1, because id 0 is reserved for the session's own requests.
+/// The number of bits of a request id that hold its slot in the table of requests in flight. The other bits count how
+/// often the slot was reused, so that a late reply cannot match a later request. Slots count from 1, because id 0 is
+/// reserved for the session's own requests.
 const PLACE_BITS: u32 = 11;
 
 const _: () = assert!(crate::limits::IN_FLIGHT_MAX < 1 << PLACE_BITS);

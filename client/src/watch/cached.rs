@@ -42,7 +42,7 @@ struct WatchedEntry {
     /// The cached get result, the time at which its read began, and the time at which it expires.
     state: Option<(Get, Duration, Duration)>,
     stage: EntryStage,
-    /// The time and the `max_staleness` of the last get.
+    /// When this key was last requested by a get, and the `max_staleness` of that get.
     wanted: (Duration, Duration),
 }
 
@@ -50,9 +50,10 @@ struct WatchedEntry {
 enum EntryStage {
     /// The key has not been added to the watch yet.
     New,
-    /// This client has written the key, and a new read of it has not been requested from the watch yet.
+    /// This client has written the key, so the cached value is invalid. The watch has not been asked to read the key
+    /// again yet.
     Written,
-    /// The key is being watched. Only reads that began at or after the given time can fill the entry.
+    /// The key is being watched. A read's result is cached only if the read began at or after the given time.
     Watched(Duration),
 }
 

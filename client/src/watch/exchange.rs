@@ -39,12 +39,13 @@ pub(crate) struct Exchange {
     pub(crate) fatal: Option<Error>,
     /// An optional semaphore that limits the bytes of received values that the program has not consumed yet.
     pub(crate) memory: Option<Arc<Semaphore>>,
-    /// The permits taken from `memory` for the values in events that are not delivered yet.
+    /// The permits held from the `memory` semaphore, one per byte, for received values that have not been delivered to
+    /// the program yet.
     permits: Vec<OwnedSemaphorePermit>,
-    /// The channel on which finished requests report their outcomes. It can be unbounded because the follower limits
-    /// its requests in flight.
+    /// The channel on which finished requests report their outcomes. It can be unbounded because the watch's state
+    /// machine limits the number of requests in flight.
     ended: (mpsc::UnboundedSender<EndedRequest>, mpsc::UnboundedReceiver<EndedRequest>),
-    /// The latest error at each node.
+    /// The most recent error of a request to each node.
     errors: AHashMap<NodeId, Error>,
 }
 
@@ -62,8 +63,9 @@ impl Exchange {
         }
     }
 
-    /// Returns the client's topology and the keyspace's replica count (N), or `None` if the follower already has that
-    /// topology. The caller must pass them to the follower and then set `routing`.
+    /// Returns the client's topology and the keyspace's replica count (N), or `None` if the follower (the watch's state
+    /// machine) already has that topology. The caller must pass both to the follower, and then store the topology in
+    /// `self.routing`.
     pub(crate) async fn new_routing(&mut self) -> Result<Option<(Arc<Routing>, u8)>, Error> {
         if self.routing.as_ref().is_some_and(|known| Arc::ptr_eq(known, &self.client.routing())) {
             return Ok(None);
@@ -78,8 +80,8 @@ impl Exchange {
         Ok(Some((routing, copies)))
     }
 
-    /// Starts the follower's requests that are due, then waits until a request finishes or the follower's timer fires.
-    /// The follower must have no undelivered events.
+    /// Sends the requests that `follower`, the state machine of a watch or feed, has ready. Then waits until a request
+    /// finishes or the follower's timer fires. The follower must have no undelivered events.
     pub(crate) async fn run(&mut self, follower: &mut (impl Following + Send), now: now::Instant) {
         let Some(routing) = &self.routing else { return };
         self.permits.clear();
@@ -134,7 +136,7 @@ impl Exchange {
         self.errors.get(&node).cloned().unwrap_or(Error::Refused { refusal: Refusal::ClockSkew, retry_after: None })
     }
 
-    /// Returns the current time in the follower's clock, which counts from the creation of the connection pool.
+    /// Returns the current time as the watch's state machine counts it: from the creation of the connection pool.
     pub(crate) fn now(&self) -> now::Instant {
         now::Instant::default() + self.client.pool().age(Instant::now())
     }
@@ -144,12 +146,12 @@ impl Exchange {
     }
 }
 
-/// The number of shards of each member, as far as `routing` knows it.
+/// Returns a function that gives a node's number of shards according to `routing`, or 1 if the number is unknown.
 pub(crate) fn shards_in(routing: &Routing) -> impl Fn(NodeId) -> NonZeroU16 {
     |node| routing.node(node).and_then(|node| node.shards).unwrap_or(NonZeroU16::MIN)
 }
 
-/// The key without its keyspace, and its state as a get returns it.
+/// Converts the reply to a watch's read into the key, without its keyspace, and a get result.
 pub(crate) fn state_of(key: &ObjectKey, answer: DataAnswer) -> Result<(Bytes, Get), Error> {
     match outcome_of(answer)? {
         Outcome::Get(get) => Ok((key.routed().slice_ref(key.key()), get)),

@@ -28,9 +28,9 @@ pub(super) fn connection_lost() -> Error {
 }
 
 impl Worker {
-    /// Handles a get reply with one value. The value's stamp (header with a checksum) already protects its bytes and
-    /// its key. So the frame's checksum is verified only if the stamp is wrong or missing, or if a write will use the
-    /// reply's context.
+    /// Handles a get reply with one value. The frame's checksum is usually skipped, because the value has its own
+    /// checksum, which covers its bytes and its key. The frame is verified only if the value's own check fails or is
+    /// missing, or if a write will use the reply's causal context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
@@ -142,7 +142,8 @@ impl Worker {
         }
     }
 
-    /// Returns the tally for an operation. Those scheduled outside the measured window are counted separately.
+    /// Returns the statistics in which `operation` is counted. Operations scheduled outside the measured window have
+    /// separate statistics.
     pub(super) fn tally_of(&mut self, operation: &Operation) -> &mut Tally {
         let (start, end) = self.plan.window();
         if (start..end).contains(&operation.intended) { &mut self.recent } else { &mut self.recent_beside }

@@ -1,4 +1,7 @@
-//! The state of one thread: the operations in flight on its connections, and their results.
+//! The state of one load generator thread: the operations in flight on its connections, and their results.
+//!
+//! An operation is sent when it is due, and counted when its reply arrives. If it is refused or its connection is lost,
+//! it waits and is sent again. It counts as failed once the time for retries is over.
 //!
 //! ```text
 //! due ──► in flight ──answer──► counted
@@ -8,7 +11,8 @@
 //!          waiting ──too long──► counted as failed
 //! ```
 //!
-//! No I/O: `threads` moves the bytes, and passes in the received ones and the time.
+//! This module does no I/O. The `threads` module reads and writes the sockets, and passes in the received bytes and the
+//! current time.
 
 mod ending;
 mod sending;
@@ -77,7 +81,7 @@ impl Lane {
     }
 }
 
-/// The results since the previous report.
+/// A worker thread's results since its previous progress report.
 #[derive(Debug)]
 pub(crate) struct Recent {
     pub(crate) tally: Tally,
@@ -104,7 +108,8 @@ pub(crate) struct Worker {
     pub(crate) to_send: Vec<usize>,
     /// A round-robin counter that selects which of a target's connections an open loop uses next.
     next_lane: usize,
-    /// For each target, the index of the connection that a closed loop is currently filling with requests.
+    /// For each target (a shard of a node), the index of the connection that gets new requests in a closed loop, until
+    /// it is full.
     filled_lanes: Vec<usize>,
     source: OperationSource,
     pacing: Option<Pacing>,
@@ -114,7 +119,8 @@ pub(crate) struct Worker {
     expiry_at: u64,
     /// Operations waiting for a retry, keyed by retry time and sequence number.
     retries: BTreeMap<(u64, u64), Operation>,
-    /// The contexts that read-modify-write operations have read, by sequence number.
+    /// The causal contexts from the reads of read-modify-write operations, kept for their writes. Keyed by the
+    /// operation's sequence number.
     seen: AHashMap<u64, Bytes>,
     /// The number of operations that are in flight or waiting for a retry.
     active: usize,
@@ -124,14 +130,15 @@ pub(crate) struct Worker {
     is_done: bool,
     /// The measured window is over.
     is_past_end: bool,
-    /// The sessions' clock at the start of the run.
+    /// The time at which the run started, on the clock that the protocol sessions use.
     clock_at_start: Instant,
     /// The wall clock at the start of the run, in nanoseconds since 1970.
     wall_clock_at_start: u64,
-    /// Operations since the last report. `recent` has those in the measured window, `recent_beside` all others.
+    /// Statistics of the operations since the last progress report, for those within the measured window.
+    /// `recent_beside` counts those outside the window.
     recent: Tally,
     recent_beside: Tally,
-    /// The result of the measured window so far, excluding `recent`.
+    /// Statistics of the measured window up to the last progress report. Later operations are still in `recent`.
     measured: Tally,
     pub(crate) record_lines: Vec<u8>,
     /// Reusable buffer for the key of the request being sent, prefixed with its keyspace.
@@ -189,7 +196,8 @@ impl Worker {
         worker
     }
 
-    /// Records the start of the run on the sessions' clock and on the wall clock (nanoseconds since 1970).
+    /// Records the time at which the run starts. `clock` is that time on the protocol sessions' clock, and `wall_clock`
+    /// is in nanoseconds since 1970.
     pub(crate) fn start(&mut self, clock: Instant, wall_clock: u64) {
         (self.clock_at_start, self.wall_clock_at_start) = (clock, wall_clock);
     }
@@ -228,7 +236,7 @@ impl Worker {
         }
     }
 
-    /// Returns the final result. Call it after the last report.
+    /// Returns this thread's final statistics for the measured window. Call it after the last progress report.
     pub(crate) fn sum_up(&mut self, now: u64) -> Tally {
         let open = self.lanes.iter().filter_map(|lane| lane.dialogue.as_ref());
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
@@ -265,7 +273,7 @@ impl Worker {
         planned.into_iter().chain(again).min()
     }
 
-    /// Takes the results since the previous call.
+    /// Returns this thread's results since the previous call, and resets them.
     pub(crate) fn recent(&mut self, now: u64, busy_share: f64) -> Recent {
         let mut tally = core::mem::replace(&mut self.recent, Tally::new());
         self.measured.add(&tally);
@@ -320,8 +328,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Starts operations while connections and depth allow: the due ones in an open loop, the next ones in a closed
-    /// loop.
+    /// Starts new operations until the limit on requests in flight is reached or no connection is open. In an open
+    /// loop, only operations whose scheduled time has come are started.
     fn begin_more(&mut self, lane: Option<usize>, now: u64) {
         let (_, end) = self.plan.window();
         let room = self.lanes.len() * self.plan.depth();

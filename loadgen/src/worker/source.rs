@@ -14,16 +14,16 @@ pub(super) struct OperationSource {
     plan: Arc<Plan>,
     thread: u64,
     random: SmallRng,
-    /// The next key position, for `load` and `verify`, which visit each key once.
+    /// The index of the next key that this thread visits in `load` or `verify`, which go through all keys once.
     cursor: u64,
-    /// The number of inserts that this thread has started. `inserted` is the number of inserts up to and including the
-    /// highest one that has ended.
+    /// The number of inserts that this thread has started. The next field, `inserted`, is one more than the highest
+    /// insert number that has finished.
     inserts: u64,
     inserted: u64,
     /// Whether each key is limited to one write at a time. This is required when writes are recorded or the keyspace
     /// holds registers.
     has_exclusive_writes: bool,
-    /// Keys with a write in progress, if `has_exclusive_writes`.
+    /// The indices of the keys with a write in progress. Used only if `has_exclusive_writes` is true.
     written: AHashSet<u64>,
 }
 
@@ -46,7 +46,8 @@ impl OperationSource {
         }
     }
 
-    /// The kind and the key of the next operation; `None` at the end.
+    /// Returns the kind and the key index of the next operation, or `None` when `load` or `verify` has visited all
+    /// keys.
     pub(super) fn next(&mut self) -> Option<(Kind, u64)> {
         let places = match &self.plan.work {
             Work::Run(..) => return Some(self.draw_operation()),
@@ -93,7 +94,8 @@ impl OperationSource {
         (self.plan.workload.keys.get().div_ceil(threads) + insert) * threads + self.thread
     }
 
-    /// A key that belongs to this thread and is not being written.
+    /// Draws a key that is assigned to this thread and has no write in progress, and marks it as being written. Returns
+    /// `None` if repeated draws find none.
     fn own_key(&mut self) -> Option<u64> {
         let (threads, count) = (self.plan.threads() as u64, self.plan.workload.keys.get());
         for _ in 0..DRAWS_MAX {
@@ -117,7 +119,8 @@ impl OperationSource {
         }
     }
 
-    /// Returns this thread's next position below `count`; `None` at the end.
+    /// Returns the next index for this thread in a list of `count` keys, or `None` at the end of the list. With n
+    /// threads, each visits every n-th index.
     fn visit(&mut self, count: u64) -> Option<u64> {
         let place = self.cursor;
         if place >= count {

@@ -36,12 +36,12 @@ pub(crate) struct WorkloadFile {
     pub(crate) operations: Mix,
 }
 
-/// Shares of the operations, which add up to 1.
+/// The fraction of the workload that each kind of operation makes up. The fractions add up to 1.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "Shares")]
 pub(crate) struct Mix(pub(crate) Shares);
 
-/// The shares of the operations as written in the file, before validation.
+/// The fraction of each kind of operation as written in a workload file, before validation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Shares {

@@ -1,8 +1,9 @@
 //! Distributions of the requested keys.
 //!
-//! By Zipf's law key number k is requested in proportion to 1 / k^theta, as real caches observe. With theta 0.99 over a
-//! million keys the first key gets about 7 % of all requests. With a hot set, a share of the keys gets a share of the
-//! requests. *Latest* applies Zipf's law from the newest key backwards.
+//! Under Zipf's law, which real caches follow, key number k is requested in proportion to 1 / k^theta. With theta 0.99
+//! and a million keys, the first key gets about 7 % of all requests. The *hot set* distribution sends a given fraction
+//! of the requests to a given fraction of the keys. The *latest* distribution applies Zipf's law from the newest key
+//! backwards.
 
 use core::fmt;
 use core::num::NonZeroU64;

@@ -12,7 +12,8 @@ use rand::rngs::SmallRng;
 const THETA: f64 = 0.99;
 /// The number of items among which YCSB's zipfian distribution draws a rank, before hashing the rank onto the keys.
 const ITEMS: u64 = 10_000_000_000;
-/// Terms of the zeta sum that are added exactly; the rest are approximated by an integral.
+/// The number of terms of the zeta sum (Zipf's normalisation constant) that are added exactly. The remaining terms are
+/// approximated by an integral.
 const TERMS_ADDED: u64 = 10_000;
 
 /// A sampler of Zipf ranks; rank 0 is the most frequent.

@@ -38,10 +38,11 @@ fn product(a: u32, b: u32) -> u32 {
     remainder(&crate::carryless(a, b).to_le_bytes())
 }
 
-/// Entry `n` is the power of x that shifts a checksum by `n` bytes.
+/// Entry `n` is the factor, a power of x, that advances a CRC over `n` following bytes.
 static BYTE_POWERS: [u32; 256] = powers(ONE, power(8));
-/// Entry `n` is the power of x that shifts a checksum by `n` blocks of 256 bytes, divided by the extra factors that the
-/// two calls of `product` introduce. Entry 0 is unused.
+/// Entry `n` is the factor, a power of x, that advances a CRC over `n` following blocks of 256 bytes. Each entry is
+/// divided in advance by x^66, because the two calls of `product` that apply it each multiply by x^33. Entry 0 is
+/// unused.
 static BLOCK_POWERS: [u32; 1 + KEPT_BYTES_MAX / 256] =
     powers_from_one(power(8 * 256 - 2 * PRODUCT_EXTRA), power(8 * 256));
 

@@ -102,7 +102,8 @@ fn append_short(before: u32, bytes: &[u8]) -> u32 {
 /// The maximum number of 8-byte words in each of the three interleaved CRC streams.
 #[cfg(target_arch = "x86_64")]
 const PART_WORDS_MAX: usize = 256;
-/// Entry `n` is the factor by which a checksum is multiplied to shift it by `n` 8-byte words.
+/// Entry `n` is the factor that advances a CRC over `n` following 8-byte words. It is used to combine the CRCs of
+/// adjacent parts of the input.
 #[cfg(target_arch = "x86_64")]
 static WORD_POWERS: [u32; PART_WORDS_MAX + 1] = powers_from_one(power(64 - PRODUCT_EXTRA), power(64));
 
@@ -124,8 +125,8 @@ fn carryless_at_once(a: u32, b: u32) -> u64 {
     _mm_cvtsi128_si64(_mm_clmulepi64_si128::<0>(a, b)) as u64
 }
 
-/// Carry-less multiplication using ordinary integer multiplications. Each one uses only every fourth bit of the
-/// factors, so its carries cannot reach the next bit that is kept.
+/// Emulates carry-less multiplication with ordinary integer multiplications. Each multiplication uses only every fourth
+/// bit of the factors. Its carries therefore fall into the unused bits between them, which are masked off.
 fn carryless_in_parts(a: u32, b: u32) -> u64 {
     const FOURTHS: [u64; 4] =
         [0x1111_1111_1111_1111, 0x2222_2222_2222_2222, 0x4444_4444_4444_4444, 0x8888_8888_8888_8888];

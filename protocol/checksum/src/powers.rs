@@ -1,10 +1,12 @@
-//! Computes, at compile time, tables of the powers of x that shift a checksum. Polynomials use the bit-reversed
-//! representation of CRC32C.
+//! Computes, at compile time, tables of powers of x. Multiplying a CRC by such a power advances it over a number of
+//! following bytes, so that the CRCs of adjacent parts can be combined. Polynomials use the bit-reversed representation
+//! of CRC32C.
 
 /// The CRC32C generator polynomial, bit-reversed and without its highest term.
 const DIVISOR: u32 = 0x82f6_3b78;
 pub(crate) const ONE: u32 = 1 << 31;
-/// The exponent of the extra factor, x^33, that multiplying two checksums introduces.
+/// The fast multiplication of two CRC polynomials yields their product times an extra factor of x^33. This constant is
+/// that exponent.
 pub(crate) const PRODUCT_EXTRA: u32 = 33;
 
 /// Returns `a * b` modulo the CRC32C polynomial.

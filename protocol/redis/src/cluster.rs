@@ -38,7 +38,7 @@ impl ClusterNodes {
         self.shares().find(|(node, _)| node.id == self.me).map_or(0..0, |(_, slots)| slots)
     }
 
-    /// The nodes that have slots, each with its range.
+    /// Iterates over the nodes that own Redis hash slots, each with its range of slots.
     fn shares(&self) -> impl ExactSizeIterator<Item = (&ClusterNode, Range<u16>)> {
         let nodes = self.nodes.iter().filter(|node| node.takes_requests).take(SLOTS.into());
         let nodes: Vec<&ClusterNode> = nodes.collect();
@@ -47,7 +47,8 @@ impl ClusterNodes {
     }
 }
 
-/// Replies to `CLUSTER`, or returns the key listing that the caller must run for the reply.
+/// Handles the `CLUSTER` command. Usually appends the reply and returns `None`. If the subcommand needs a listing of
+/// keys, returns that request for the caller to run instead.
 pub(crate) fn cluster(
     arguments: &Arguments,
     client: &ClientFacts,

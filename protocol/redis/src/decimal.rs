@@ -1,6 +1,6 @@
 //! Numbers as text: strict integers, and decimal fractions that are added exactly.
 
-/// The number of decimal places that are kept.
+/// The number of decimal places that are kept when decimal fractions are added exactly.
 const FRACTION_DIGITS: i32 = 17;
 
 /// Parses an integer in the strict form of Redis: no sign but `-`, no leading zeros, no spaces.
@@ -21,15 +21,15 @@ pub(crate) fn float(text: &[u8]) -> Option<f64> {
     (number.is_finite() && !text.is_empty()).then_some(number)
 }
 
-/// True for the words `inf` and `infinity`, with an optional sign, which Redis treats as too large. False for a number
-/// that merely overflows.
+/// Returns true if `text` is the word `inf` or `infinity`, with an optional sign. Redis treats these as too large.
+/// Returns false for a number in digits, even if it is too large for a float.
 pub(crate) fn is_infinity(text: &[u8]) -> bool {
     let word = text.strip_prefix(b"-").or_else(|| text.strip_prefix(b"+")).unwrap_or(text);
     word.eq_ignore_ascii_case(b"inf") || word.eq_ignore_ascii_case(b"infinity")
 }
 
-/// Adds two numbers that [`float`] accepts: exactly in decimal if they fit, otherwise as `f64`. `None` if the sum is
-/// infinite.
+/// Adds two numbers given as text, in the syntax that [`float`] accepts. The sum is exact if they fit into 128-bit
+/// fixed point, and is otherwise computed as `f64`. Returns `None` if the sum is infinite.
 pub(crate) fn sum(one: &[u8], other: &[u8]) -> Option<String> {
     if let Some(sum) = scaled(one).zip(scaled(other)).and_then(|(one, other)| one.checked_add(other)) {
         return Some(unscaled(sum));
@@ -38,7 +38,8 @@ pub(crate) fn sum(one: &[u8], other: &[u8]) -> Option<String> {
     sum.is_finite().then(|| format!("{sum}"))
 }
 
-/// The number times 10^17. `None` if it does not fit into an `i128`.
+/// Parses a decimal number into fixed point, that is, multiplied by 10^17. Returns `None` if the result does not fit
+/// into an `i128`.
 fn scaled(text: &[u8]) -> Option<i128> {
     let (is_negative, text) = match text {
         [b'-', rest @ ..] => (true, rest),

@@ -39,7 +39,7 @@ impl TimeUnit {
     pub(crate) const UNIX_SECONDS: TimeUnit = TimeUnit { length: 1000, is_absolute: true };
     pub(crate) const UNIX_MILLIS: TimeUnit = TimeUnit { length: 1, is_absolute: true };
 
-    /// The unit of an option such as `EX`.
+    /// Returns the time unit of the expiry option `word` (`EX`, `PX`, `EXAT` or `PXAT`), or `None` for any other word.
     pub(crate) fn of(word: &[u8]) -> Option<TimeUnit> {
         let units = [
             ("EX", TimeUnit::SECONDS),
@@ -52,7 +52,8 @@ impl TimeUnit {
 }
 
 impl Moment {
-    /// The expiry time of a value that is written now without a TTL.
+    /// Returns the expiry time, in Unix milliseconds, of a value that is written now without a TTL. The keyspace's
+    /// default TTL applies, or else its maximum TTL. `None` means that the value never expires.
     pub fn fresh_expiry(&self) -> Option<u64> {
         let Lifetimes { default, longest } = self.lifetimes;
         default.or(longest).map(|lifetime| self.now.saturating_add(lifetime)).filter(|at| *at <= EXPIRY_MAX)

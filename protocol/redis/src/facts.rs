@@ -23,7 +23,7 @@ pub struct NodeFacts {
     pub started_at: u64,
     pub clients_max: usize,
     pub rules: RedisRules,
-    /// The numbers of the databases that have a keyspace, ascending.
+    /// The numbers of the Redis databases whose keyspace exists, in ascending order. Database 3 is the keyspace `db3`.
     pub databases: Vec<u8>,
     /// The nodes announced to cluster clients, if cluster mode is enabled.
     pub cluster: Arc<ClusterNodes>,
@@ -61,7 +61,8 @@ pub struct DatabaseKeys {
 pub struct RedisRules {
     /// `FLUSHDB` and `FLUSHALL` are allowed.
     pub may_flush: bool,
-    /// Whether transactions are restricted to one key, which makes every transaction on registers atomic.
+    /// Whether `MULTI` transactions are restricted to one key. With this restriction, every transaction in a register
+    /// keyspace is atomic.
     pub has_atomic_multi: bool,
     /// Whether the node serves Redis Cluster clients.
     pub is_cluster: bool,
@@ -85,7 +86,8 @@ impl RedisRules {
     }
 }
 
-/// The number by which `SELECT` names a keyspace, if it has one: 3 for `db3`.
+/// Returns the Redis database number of `keyspace`, such as 3 for `db3`. Returns `None` if the keyspace is not a
+/// numbered database.
 pub fn database_of(keyspace: &str) -> Option<u8> {
     let digits = keyspace.strip_prefix("db")?;
     digits.parse().ok().filter(|number: &u8| *number < DATABASES && number.to_string() == digits)

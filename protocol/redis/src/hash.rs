@@ -43,7 +43,7 @@ pub enum HashCommand {
     },
     SetAbsent(Bytes, Bytes),
     Delete(Vec<Bytes>),
-    /// Returns the fields, and deletes them.
+    /// `HGETDEL`: returns the values of the named hash fields, and deletes the fields.
     GetAndDelete(Vec<Bytes>),
     Add(Bytes, i64),
     /// `HINCRBYFLOAT`, with the increment as the client's text.
@@ -224,7 +224,7 @@ impl Fields {
         indexes
     }
 
-    /// Deletes these fields, and returns how many there were.
+    /// Deletes the named fields from the hash, and returns how many of them existed.
     fn delete(mut self, names: &[Bytes], moment: &Moment, state: &mut KeyState) -> Result<usize, CommandError> {
         let before = self.0.len();
         let names: BTreeSet<&Bytes> = names.iter().collect();

@@ -71,8 +71,9 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     wanted.map(|(name, text)| format!("# {name}\r\n{text}")).collect::<Vec<_>>().join("\r\n")
 }
 
-/// A line for each existing database. Unlike in Redis, empty ones are included: the counts are a few seconds old, and a
-/// tool that copies databases must not miss one.
+/// Returns the keyspace section of `INFO`, with a line of key counts for each existing database. Unlike Redis, it also
+/// lists databases that appear empty. The counts are a few seconds old, so omitting those could make a copying tool
+/// miss data.
 fn keyspace_lines(node: &NodeFacts) -> String {
     // In cluster mode, report only this node's share of the keys, because cluster clients add up the counts of all
     // nodes, as with `DBSIZE`.
@@ -119,7 +120,7 @@ pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u
     }
 }
 
-/// The line of `CLIENT INFO` and `CLIENT LIST`.
+/// Formats the line that describes one connection in the replies to `CLIENT INFO` and `CLIENT LIST`.
 pub(crate) fn client(
     facts: &ClientFacts,
     now: u64,

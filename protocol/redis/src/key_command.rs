@@ -17,7 +17,8 @@ pub enum KeyCommand {
     GetAmongMany,
     Exists,
     Length,
-    /// The bytes from `start` to `end`; negative numbers count from the end.
+    /// `GETRANGE`: returns the bytes of the value from `start` to `end`. Negative offsets count from the end of the
+    /// value.
     Range {
         start: i64,
         end: i64,
@@ -28,7 +29,8 @@ pub enum KeyCommand {
     MemoryUsage,
     Set(Box<Set>),
     Delete,
-    /// Deletes the value if it equals the given one (`true`) or differs from it (`false`).
+    /// Deletes the key depending on a comparison with the given bytes. If the flag is true, the value must equal them;
+    /// if it is false, the value must differ.
     DeleteIf(Bytes, bool),
     GetAndDelete,
     /// `GETEX`: returns the value and sets its expiry time, as Unix time in milliseconds. `None` means that it never
@@ -189,8 +191,9 @@ impl KeyCommand {
         }
     }
 
-    /// Returns true for a write that comparing the buffer address and expiry could miss, because it may leave both
-    /// unchanged. For example, all empty strings share one buffer.
+    /// Returns true if the command counts as a write even when the key's state looks unchanged. Writes are normally
+    /// detected by comparing the value's buffer address and expiry time, but some leave both the same. For example, all
+    /// empty strings share one buffer.
     fn rewrites(&self, state: &KeyState) -> bool {
         match self {
             KeyCommand::Set(set) => set.condition.holds(state).unwrap_or(false),

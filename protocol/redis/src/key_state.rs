@@ -49,14 +49,15 @@ impl KeyState {
         self.value = Some(encode_string(text.into()));
     }
 
-    /// The address and length of the value, and its expiry, to detect writes. A read-only command leaves them
-    /// unchanged.
+    /// Returns the value's buffer address and length, and its expiry time. Comparing them before and after a command
+    /// detects writes, because a read-only command leaves them unchanged.
     pub(crate) fn identity(&self) -> (Option<(*const u8, usize)>, Option<u64>) {
         (self.value.as_ref().map(|value| (value.as_ptr(), value.len())), self.expires_at)
     }
 
-    /// Returns the time at which to evaluate a command that began at `now`, clamped to just before the value's expiry.
-    /// The replicas returned the value as live, and only they are allowed to decide that it has expired.
+    /// Returns the time at which a command on this key is evaluated. This is `now`, or one millisecond before the
+    /// value's expiry if that is earlier. The replicas returned the value as live, and only they decide expiry, so the
+    /// command must not see it as expired.
     pub fn time_of_reading(&self, now: u64) -> u64 {
         self.expires_at.map_or(now, |at| now.min(at.saturating_sub(1)))
     }

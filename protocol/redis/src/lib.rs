@@ -1,4 +1,8 @@
-//! The Redis protocol without I/O, clock or store.
+//! The Redis protocol, implemented without I/O, a clock or a data store.
+//!
+//! The parser splits received bytes into commands. The session answers commands about the connection itself, and
+//! returns commands on keys to the caller. The caller applies each of those to the key's stored state, which gives the
+//! new state and the reply.
 //!
 //! ```text
 //! received bytes ─► Parser ─► Arguments ─► Session::handle ─┬─► a reply (PING, HELLO, CLIENT …)

@@ -127,13 +127,13 @@ impl Parser {
         Arguments { bytes, places: core::mem::take(&mut self.places) }
     }
 
-    /// Resets the parser after the caller has consumed a partly parsed command itself.
+    /// Discards the state of a partly parsed command. Call it after consuming that command's bytes without the parser.
     pub fn restart(&mut self) {
         (self.missing, self.read) = (None, 0);
         self.places.clear();
     }
 
-    /// Recycles the allocation of handled arguments for the next command.
+    /// Takes back the `Arguments` of a finished command, so that the next command can reuse their allocation.
     pub fn reuse(&mut self, arguments: Arguments) {
         if self.places.capacity() == 0 && arguments.places.capacity() <= 64 {
             self.places = arguments.places;
@@ -157,7 +157,8 @@ impl Parser {
     }
 }
 
-/// The number in the line that begins at `start`, and where the next line begins. `None` if the line is incomplete.
+/// Parses the number in the RESP length line that begins at `start`. Returns it with the offset of the next line, or
+/// `None` if the line is incomplete.
 #[inline]
 fn number(input: &[u8], start: usize) -> Result<Option<(i64, usize)>, ()> {
     let (mut at, is_negative) = match input.get(start) {

@@ -10,7 +10,7 @@ use crate::key_state::KeyState;
 use crate::reply::{Protocol, Reply};
 use crate::session::Queued;
 
-/// A client's task for the interpreter.
+/// A client request for the script interpreter: running a script, or managing the script cache.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ScriptTask {
     Run(Script),
@@ -50,7 +50,7 @@ pub enum ScriptSource {
     Hash(Bytes),
 }
 
-/// The key of a running script.
+/// The one key that a running script can access, with the key's current state.
 #[derive(Clone, Debug, Default)]
 pub struct ScriptKey {
     /// The key that the script is allowed to access. `None` means that it cannot access any key.

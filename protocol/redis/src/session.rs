@@ -80,8 +80,8 @@ impl Session {
         self.needs_login
     }
 
-    /// Returns true if the session currently executes reads immediately. The caller can then answer a read without
-    /// calling [`Session::handle`].
+    /// Returns true if a read command would run immediately: the client needs no login, and is neither in a transaction
+    /// nor in subscriber mode. The caller can then answer a read without calling [`Session::handle`].
     pub fn takes_plain_reads(&self) -> bool {
         !self.needs_login && self.transaction.is_none() && !self.is_subscriber()
     }
@@ -304,12 +304,12 @@ fn ends_transaction(request: &Request) -> bool {
     matches!(request, Request::Connection(Exec | Discard | Quit | Reset))
 }
 
-/// The keyspace of a database.
+/// Returns the name of the keyspace for a Redis database number, such as `db3` for 3.
 fn database(number: u8) -> Arc<str> {
     format!("db{number}").into()
 }
 
-/// The keyspace for the argument of `SELECT`.
+/// Converts the argument of `SELECT`, a database number or a keyspace name, to a keyspace name.
 fn select(said: &str) -> Result<String, CommandError> {
     let is_number = said.strip_prefix('-').unwrap_or(said).bytes().all(|byte| byte.is_ascii_digit());
     match said.parse::<u8>() {

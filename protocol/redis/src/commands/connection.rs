@@ -22,8 +22,8 @@ pub enum ConnectionCommand {
     Reset,
     Time,
     Role,
-    /// `READONLY` (`true`) makes reads use this node's copy. `READWRITE` (`false`) makes them use the keyspace's
-    /// settings.
+    /// The Redis commands `READONLY` (`true`) and `READWRITE` (`false`). After `READONLY`, reads use this node's copy.
+    /// After `READWRITE`, they use the keyspace's read settings again.
     ReadOnly(bool),
     Hello(Hello),
     Auth(Login),

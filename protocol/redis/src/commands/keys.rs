@@ -42,7 +42,8 @@ pub(super) fn number(arguments: &Arguments, index: usize) -> Result<i64, Command
     integer(&arguments[index]).ok_or(CommandError::NO_INTEGER)
 }
 
-/// Validates a floating-point increment. Returns the error `infinite` for an infinity.
+/// Checks that `text` is a valid floating-point increment. If it is an infinity, returns the error that the caller
+/// passed as `infinite`.
 pub(super) fn check_fraction(text: &[u8], infinite: CommandError) -> Result<(), CommandError> {
     match float(text) {
         Some(_) => Ok(()),

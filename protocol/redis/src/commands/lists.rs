@@ -48,7 +48,7 @@ pub enum ListReply {
 /// The databases that `FLUSHDB` or `FLUSHALL` empties.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flushed {
-    /// The selected keyspace.
+    /// `FLUSHDB` empties only the keyspace that the connection has selected.
     Selected,
     /// All numbered databases, that is, those that `SELECT` accepts by number.
     Databases,
@@ -58,7 +58,7 @@ impl KeyList {
     /// The largest page size. A larger `COUNT` is reduced to this.
     pub(crate) const PAGE_KEYS_MAX: u16 = 10_000;
 
-    /// True if the key matches the pattern and the slots.
+    /// Returns true if `key` belongs in this listing: it matches the glob pattern and is in the requested hash slots.
     pub fn has(&self, key: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| matches(pattern, key))
             && self.slots.as_ref().is_none_or(|slots| slots.contains(&slot_of(key)))

@@ -100,7 +100,7 @@ impl Joined {
 }
 
 impl KeyRequest {
-    /// The keys with their commands.
+    /// Iterates over the keys of this request, each with the command to apply to it.
     pub fn items(&self) -> impl ExactSizeIterator<Item = (&Bytes, &KeyCommand)> + Clone {
         let (one, many) = match self {
             KeyRequest::One(key, command) => (Some((key, command)), &[][..]),

@@ -8,7 +8,7 @@ use super::Transaction;
 use crate::commands::{Flushed, Hello, KeyList, KeyRequest, Login};
 use crate::script::ScriptTask;
 
-/// A parsed command of a transaction on one key.
+/// One parsed command within a `MULTI` transaction that uses a single key.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Queued {
     /// The encoded reply of a command that names no key.
@@ -41,7 +41,7 @@ pub enum Step {
     Flush(Flushed),
     /// Run this task in the interpreter, and reply.
     Script(Arc<ScriptTask>),
-    /// Reply with the number of other replicas that have the last write.
+    /// `WAIT`: reply with the number of other replicas that have the last write.
     Wait,
 }
 

@@ -24,7 +24,7 @@ pub struct Transaction {
     taken: usize,
     count: usize,
     scope: TransactionScope,
-    /// The keyspace that is selected after the last command.
+    /// The keyspace that will be selected once all queued commands have run. A queued `SELECT` changes it.
     keyspace: Arc<str>,
     changes_session: bool,
     has_scripts: bool,
@@ -123,7 +123,7 @@ impl Transaction {
         self.commands.len()
     }
 
-    /// Checks that a command may be part of a transaction, and notes what it uses.
+    /// Checks that a command is allowed in a `MULTI` transaction, and records which keys it uses.
     fn note(
         &mut self,
         request: &Request,
@@ -144,8 +144,9 @@ impl Transaction {
         }
     }
 
-    /// Checks that a connection command is allowed in a transaction, and records what it uses. Returns the access to
-    /// the selected database that the command needs.
+    /// Checks that a connection command is allowed in a `MULTI` transaction, and records its effects on the
+    /// transaction. Returns the permission on the selected database that must be checked while the command is queued,
+    /// if any.
     fn note_other(
         &mut self,
         command: &ConnectionCommand,
