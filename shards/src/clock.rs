@@ -5,7 +5,8 @@ use std::time::{Instant as StdInstant, SystemTime, UNIX_EPOCH};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::now::{Instant, Now};
 
-/// A monotonic clock whose origin is common to all shards, so that an arrival time is valid on every core.
+/// A monotonic clock whose origin is common to all shards. A request's arrival time taken on one shard is therefore
+/// valid on any other.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: StdInstant,

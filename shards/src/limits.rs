@@ -5,7 +5,7 @@ use core::time::Duration;
 use rondo_protocol::cluster::PendingLimits;
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 
-/// Duration above which an event loop turn is counted as long, because it delays the core's other tasks.
+/// Duration above which an event loop turn is counted as long, because it delays the other tasks on its CPU core.
 pub const LONG_TURN: Duration = Duration::from_millis(1);
 /// Number of unsent bytes for one peer at which the event loop ends its turn to send them.
 pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;
@@ -27,9 +27,9 @@ pub const INBOX_BATCHES_MAX: usize = 256;
 /// Maximum number of reply batches in a shard's inbox. Further batches stay with the sender, which retries on each
 /// event loop turn; their number is bounded by the requests in progress.
 pub const REPLY_BATCHES_MAX: usize = 256;
-/// How long a thread outside the executors waits for space in an inbox.
+/// How long a thread that is not a shard executor waits to send a message to a shard whose inbox is full.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);
-/// The initial capacity of a batch of requests or replies to another core: enough for a few reads.
+/// The initial capacity, in items, of a batch of requests or replies for another shard. It is enough for a few reads.
 pub const MESH_BATCH_ITEMS_FIRST: usize = 64;
 /// Maximum number of messages that a shard takes from its inbox before yielding to other tasks.
 pub const INBOX_BATCHES_A_TURN: usize = 64;
@@ -38,16 +38,16 @@ pub const CALLS_WAITING_MAX: usize = 16;
 /// Maximum number of scripts waiting for the interpreter; further ones are refused as busy. Each script takes at most
 /// 100 ms, and usually less than 0.1 ms.
 pub const SCRIPTS_WAITING_MAX: usize = 1024;
-/// Time without progress after which a script interpreter with pending work counts as stuck: five times the limit of
-/// the longest task.
+/// Time without progress after which a script interpreter with pending work counts as stuck. It is five times the time
+/// limit of the longest task that the interpreter runs.
 pub const SCRIPTS_STUCK_AFTER: Duration = Duration::from_secs(5);
 /// Limits on the connections of one port that have not completed their handshake. A handshake takes 0.1 ms, so at the
 /// maximum rate handshakes use a fifth of a core.
 pub const PENDING: PendingLimits = PendingLimits { room: 1024, stay: Duration::from_secs(5), rate: 2000 };
 /// Pause after `accept` fails for lack of file descriptors, to give other connections time to close.
 pub const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Maximum unsent bytes per peer link: several objects of the largest size. Above the limit new messages are dropped,
-/// and request deadlines cover the loss.
+/// Maximum unsent bytes per peer link, enough for several objects of the largest size. Above the limit new messages are
+/// dropped, and a request that depends on them times out.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Maximum total of unsent bytes over all peer links of a shard.
 pub const OUTBOXES_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -76,11 +76,11 @@ pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// File descriptors that a node needs in addition to client connections and peer links: for io_uring instances, logs,
 /// stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
-/// File descriptors that each shard reserves for its runs (sorted files), one per run. This is enough for 1.3 TB, or
-/// half of that during a backup.
+/// Number of file descriptors that each shard reserves for its runs (sorted files), one per file. This is enough for
+/// 1.3 TB of data, or half of that during a backup.
 pub const RUN_DESCRIPTORS: u64 = 4096;
-/// Fallback size, in bytes, of a shard's object cache and of its filter memory. It applies if half of the machine's
-/// memory is not enough for larger ones.
+/// The size in bytes that a shard's object cache and its filter memory each get on a small machine. They are made
+/// larger only if the node then still fits into half of the machine's memory.
 pub const MEMORY_PART_BYTES_SMALL: usize = 64 << 20;
 /// Minimum combined memory of a shard's object cache and filters, in bytes.
 pub const MEMORY_SHARED_BYTES_MIN: usize = 16 << 20;
@@ -95,7 +95,8 @@ pub const DEVICE_READ_BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
 pub const DEVICE_READS_QUEUED_MAX: usize = 4096;
 /// Maximum size, in bytes, of a read buffer that is kept for reuse. A get needs less, unless its value is large.
 pub const DEVICE_BUFFER_KEPT_BYTES_MAX: usize = 32 << 10;
-/// How often a read is repeated after `EAGAIN` or `EINTR` without progress, before it fails.
+/// Maximum number of times that a read is retried after `EAGAIN` or `EINTR` without progress. After that the read
+/// fails.
 pub const DEVICE_READ_RETRIES_MAX: u8 = 16;
 /// Threads that read for one shard where io_uring is unavailable.
 pub const DEVICE_READ_THREADS: usize = 8;
@@ -133,7 +134,8 @@ pub const JOIN_ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Timeout for reading another node's join request while this node itself waits for admission. Such requests are served
 /// one at a time.
 pub const HELLO_HEARD_WITHIN: Duration = Duration::from_millis(500);
-/// How long a new node whose name is taken keeps asking: the members need some seconds to notice that the previous owner is gone.
+/// How long a new node keeps asking to join if its name is already in use. The members need some seconds to notice that
+/// the previous node of that name is gone.
 pub const NAME_FREE_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum refused logins logged individually per second; the rest are only counted.
 pub const AUDIT_REFUSALS_PER_SECOND: u32 = 10;
@@ -147,11 +149,11 @@ pub const ANONYMOUS_NAME_CHARACTERS_MAX: usize = 64;
 pub const CERTIFICATE_HOSTS_MAX: usize = 256;
 pub const CERTIFICATE_VALID_FOR: Duration = Duration::from_hours(90 * 24);
 pub const CERTIFICATE_RENEWED_AFTER: Duration = Duration::from_hours(30 * 24);
-/// How long before an operator-supplied certificate expires the node starts to warn. The period covers two weekends,
-/// and starts later than 90-day certificates are usually renewed.
+/// The node starts to warn this long before an operator-supplied certificate expires. The period is long enough to
+/// cover two weekends. It is short enough that a 90-day certificate is usually renewed before the warnings start.
 pub const CERTIFICATE_WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 /// How far a client's clock may lag behind the node's and still accept a newly issued certificate.
 pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
-/// How long a member with a new data directory waits for answers from members that may know a later topology. The wait
-/// is bounded because no member answers if all were moved to new disks at the same time.
+/// How long a member that starts with a new data directory waits for other members to tell it a later topology. The
+/// wait needs a limit because no member would answer if all of them were moved to new disks at the same time.
 pub const OTHERS_HEARD_WITHIN: Duration = Duration::from_secs(3);

@@ -6,55 +6,57 @@ use crate::encoding::numbered;
 
 numbered! {
     Opcode: u8 {
-        /// Client: the first frame of a connection.
+        /// Sent by a client as the first frame of a connection.
         Hello = 0x01,
         Ping = 0x02,
-        /// Client: asks for the topology.
+        /// A client's request for the cluster topology.
         Topology = 0x03,
         Get = 0x10,
         Put = 0x11,
         Delete = 0x12,
-        /// Client: changes a register.
+        /// A client's request to change a register (a linearizable key).
         Change = 0x13,
-        /// Client, version 2: lists keys.
+        /// A client's request to list keys. Available since client protocol version 2.
         Keys = 0x14,
-        /// Client, version 3: `CHANGES`, which waits for notifications about keys.
+        /// A client's `CHANGES` request, which waits for notifications about changed keys. Available since client
+        /// protocol version 3.
         KeyChanges = 0x15,
-        /// Client, version 3: reads a key for a watch.
+        /// A client's request to read a key that it watches. Available since client protocol version 3.
         WatchGet = 0x16,
         BatchGet = 0x18,
         BatchPut = 0x19,
         BatchDelete = 0x1a,
-        /// Client: a batch of register changes.
+        /// A client's request with a batch of changes to registers (linearizable keys).
         BatchChange = 0x1b,
-        /// Node: answers `Hello`.
+        /// A node's reply to a client's `Hello`.
         HelloReply = 0x41,
-        /// Node: answers `Ping`.
+        /// A node's reply to a client's `Ping`.
         Pong = 0x42,
-        /// Node: answers `Topology`.
+        /// A node's reply to a client's `Topology` request.
         TopologyReply = 0x43,
-        /// Node: answers `Get`, `Put`, `Delete`, `Change`, and a batch that is refused as a whole.
+        /// A node's reply to `Get`, `Put`, `Delete` or `Change`. It also answers a batch request that is refused as a
+        /// whole.
         DataReply = 0x50,
-        /// Node, version 2: answers `Keys`.
+        /// A node's reply to a client's `Keys` request. Available since client protocol version 2.
         KeysReply = 0x51,
-        /// Node, version 3: answers `KeyChanges`.
+        /// A node's reply to a client's `KeyChanges` request. Available since client protocol version 3.
         KeyChangesReply = 0x52,
-        /// Node, version 3: answers `WatchGet`.
+        /// A node's reply to a client's `WatchGet` request. Available since client protocol version 3.
         WatchGetReply = 0x53,
         BatchReply = 0x58,
-        /// Node: an invalid message was received.
+        /// A node's reply to an invalid message from a client.
         Error = 0x7f,
-        /// Peer: the first frame of a link.
+        /// The first frame on a link between two nodes.
         PeerHello = 0x80,
-        /// Peer: the link is accepted.
+        /// A node's handshake reply that accepts a link from another node.
         PeerWelcome = 0x81,
-        /// Peer: the link is refused, with the reason.
+        /// A node's handshake reply that refuses a link from another node, and gives the reason.
         PeerReject = 0x82,
-        /// Peer: the first frame of a node that wants to become a member.
+        /// The first frame that a node sends to another when it wants to become a cluster member.
         PeerJoin = 0x87,
         PeerAdmitted = 0x88,
-        /// Peer: proves knowledge of the cluster key. It is the first frame on a TLS connection if the node has such a
-        /// key.
+        /// A frame by which a node proves to a peer that it knows the cluster key. A node that has such a key sends
+        /// this frame first on a TLS connection.
         PeerProof = 0x8b,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Alive`].
         Alive = 0x83,
@@ -66,7 +68,7 @@ numbered! {
         Agree = 0x86,
         /// Since peer version 2: the opcode of [`crate::wire::peer::PeerMessage::Call`].
         Call = 0x89,
-        /// Peer, version 2: the answer to `Call`.
+        /// A node's answer to the peer message `Call`. Available since peer protocol version 2.
         Called = 0x8a,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Replicate`].
         Replicate = 0x90,
@@ -85,11 +87,11 @@ numbered! {
         RegPrepare = 0x9a,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::RegAccept`].
         RegAccept = 0x9b,
-        /// Peer: the answer to `RegRead`, `RegPrepare` and `RegAccept`.
+        /// A replica's answer to the peer messages `RegRead`, `RegPrepare` and `RegAccept`.
         RegVote = 0x9c,
         /// Since peer version 2: the opcode of [`crate::wire::peer::PeerMessage::ListKeys`].
         ListKeys = 0x9d,
-        /// Peer, version 2: the answer to `ListKeys`.
+        /// A replica's answer to the peer message `ListKeys`. Available since peer protocol version 2.
         KeysListed = 0x9e,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Compare`].
         Compare = 0xa0,
@@ -97,7 +99,7 @@ numbered! {
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Want`].
         Want = 0xa2,
         Objects = 0xa3,
-        /// Peer: refuses a request from a repair pull.
+        /// A replica's refusal of a repair request from another replica.
         PullRefused = 0xa4,
         /// Since peer version 4: the opcode of [`crate::wire::peer::PeerMessage::WantChanges`].
         WantChanges = 0xa5,

@@ -54,7 +54,7 @@ pub enum PeerMessage {
         key: ObjectKey,
         digest_only: bool,
     },
-    /// The answer to `Fetch`. The object is durable.
+    /// A replica's answer to `Fetch`. The object that it reports is durable on that replica.
     Fetched {
         /// The ticket of the request that this message answers.
         ticket: Ticket,
@@ -104,25 +104,29 @@ pub enum PeerMessage {
         ticket: Ticket,
         vote: Vote,
     },
-    /// Asks a replica for the digests of these hash tree nodes (parts), for repair.
+    /// Asks a replica for the digests of the given Merkle tree nodes, so that repair can find where two replicas
+    /// differ.
     Compare {
-        /// Identifies the sender's repair pull; the answer repeats it.
+        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
+        /// ID.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The hash tree nodes to compare, at most [`crate::limits::COMPARE_PARTS_MAX`].
         parts: Vec<TreeNode>,
     },
     Compared {
-        /// The ticket of the repair pull that this message answers.
+        /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The state of the answering replica when its scan began.
+        /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
+        /// request.
         source_state: SourceState,
         /// The digest of each requested hash tree node, in ascending order.
         summaries: Vec<NodeDigest>,
     },
-    /// Asks a replica for the objects that the sender lacks in these parts (token ranges).
+    /// Asks a replica for the objects that the sender lacks in the token ranges of the given Merkle tree nodes.
     Want {
-        /// Identifies the sender's repair pull; the answer repeats it.
+        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
+        /// ID.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The requested Merkle tree nodes, each with the hashes of the objects that the sender already has.
@@ -131,53 +135,61 @@ pub enum PeerMessage {
         objects_max: u16,
     },
     Objects {
-        /// The ticket of the repair pull that this message answers.
+        /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The state of the answering replica when its scan began.
+        /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
+        /// request.
         source_state: Box<SourceState>,
-        /// The number of Merkle tree nodes at the end of the request that may have more objects than this answer
-        /// contains.
+        /// How many of the requested Merkle tree nodes, counted from the end of the request, this answer may cover
+        /// incompletely. These tree nodes may hold further objects.
         left: u16,
         objects: Vec<KeyedObject>,
-        /// The object hashes from the request that the answering replica does not have. Only fully answered tree nodes
-        /// are covered.
+        /// The hashes of objects that the requester listed but the answering replica does not have. Hashes are reported
+        /// only for the Merkle tree nodes that this message answers completely.
         unknown: Vec<u64>,
         /// The log sequence number of each object at the source replica. Empty on links before version 4.
         lsns: Vec<Lsn>,
     },
-    /// Asks a replica for the objects written after a cursor, except those that the sender already has.
+    /// Asks a replica for the objects written after a repair cursor (a position in that replica's log). Objects that
+    /// the sender already has are left out.
     WantChanges {
-        /// Identifies the sender's repair pull; the answer repeats it.
+        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
+        /// ID.
         ticket: Ticket,
         group: ReplicaGroup,
         ask: Box<ChangeAsk>,
     },
     Changes {
-        /// The ticket of the repair pull that this message answers.
+        /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The state of the answering replica when its scan began.
+        /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
+        /// request.
         source_state: SourceState,
-        /// The changes since the cursor; `None` if the cursor is no longer valid.
+        /// The writes since the requester's repair cursor (a position in the answering replica's log). `None` means
+        /// that the cursor is no longer valid.
         answer: Box<Option<ChangeAnswer>>,
     },
-    /// Asks a replica for the stored records at the beginning of a token range, for a bulk fill.
+    /// Asks a replica for the first page of raw stored records in a token range. Repair uses this to copy data in bulk
+    /// into an empty range.
     WantRecords {
-        /// Identifies the sender's repair pull; the answer repeats it.
+        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
+        /// ID.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The token range to read, which is within the group's virtual node.
         tokens: TokenRange,
     },
     Records {
-        /// The ticket of the repair pull that this message answers.
+        /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The state of the answering replica when it began to read. The repair cursor is omitted in this message.
+        /// The answering replica's state, such as its incarnation, when it began to read its store. The state's
+        /// `cursor` field is not sent in this message.
         source_state: SourceState,
         page: Box<RecordPage>,
     },
-    /// The answer of a replica that refuses a request from a repair pull.
+    /// The answer of a replica that refuses another replica's repair request.
     PullRefused {
-        /// The ticket of the pull whose request is refused.
+        /// The ID from the repair request that is refused.
         ticket: Ticket,
         refusal: Refusal,
     },
@@ -187,8 +199,8 @@ pub enum PeerMessage {
     /// Confirms to the holder of hints that the sender has pulled them and stored them durably.
     HintsTaken {
         group: ReplicaGroup,
-        /// The position in the receiver's sequence of hints up to which they are confirmed. The receiver reported it in
-        /// its first answer to the pull.
+        /// The sequence number of the last hint that this message confirms. The holder of the hints reported this
+        /// number in its first answer when the hints were fetched.
         mark: HintMark,
     },
     /// Tells the receiver that it was unreachable and may have missed writes, so it should compare its data with the
@@ -245,7 +257,8 @@ impl PeerMessage {
         }
     }
 
-    /// The virtual node of a request; `None` for answers.
+    /// Returns the virtual node that this request concerns. Returns `None` for answers and for messages that concern no
+    /// virtual node, such as gossip.
     pub fn vnode(&self, ring: &Ring) -> Option<VNode> {
         match self {
             PeerMessage::Replicate { key, .. }

@@ -191,7 +191,8 @@ messages! {
     Called { ticket, status, body }
 }
 
-/// Encoded as `u8 kind`, followed by options and item as in a client's request.
+/// A forwarded request is encoded as one byte for its kind, followed by its options and its per-key fields in the same
+/// format as in a client's request.
 impl Field for DataRequest {
     fn append(&self, out: &mut Vec<u8>) {
         BatchKind::of(self).append(out);
@@ -210,8 +211,9 @@ impl Field for DataRequest {
     }
 }
 
-/// Encoded as the same header as in an answer to a client, followed by `u32 length | object | u32 low bits of the
-/// token`. Without an object, only a length of 0 follows. The receiver builds the rest of the answer from the object.
+/// A reply between nodes starts with the same header as a reply to a client. Then follow the object's length (`u32`),
+/// the object, and the low 32 bits of the key's token. A reply without an object has only a length of 0 after the
+/// header. The receiver derives the rest of the reply from the object.
 impl Field for DataReply {
     fn append(&self, out: &mut Vec<u8>) {
         AnswerHead::of(self).append(out);

@@ -39,7 +39,8 @@ pub struct PeerHello {
     pub name: String,
     pub rack: String,
     pub greeting: PeerGreeting,
-    /// The shard to reach. If the node has fewer shards, another one answers.
+    /// The shard of the called node that the caller wants to reach. If that node has no shard with this index, another
+    /// of its shards answers.
     pub target: PeerShard,
 }
 
@@ -59,8 +60,8 @@ pub struct PeerJoin {
     pub cluster: String,
     /// The ID of the cluster whose backup was restored into the data directory; 0 if there is none.
     pub cluster_id: u64,
-    /// The ID of the data directory with which the node was previously a member, or 0 if there is none. If it is set,
-    /// the node only asks whether it is still a member, and does not want to join.
+    /// The ID of the data directory that the node used as a member, or 0 if there is none. A non-zero ID turns the join
+    /// request into a query: the node only asks whether it is still a member.
     pub former: u64,
     pub member: Member,
 }
@@ -93,7 +94,8 @@ numbered! {
         Malformed = 5,
         /// Another node of this name is running with another data directory.
         NameTaken = 6,
-        /// The members have not agreed on the caller yet, or the answering node is not a member itself yet: try again.
+        /// The caller should try again later. Either the members have not yet agreed to admit the caller, or the
+        /// answering node is not yet a member itself.
         NotYet = 7,
         /// The members do not know the caller's data directory, and the caller has not proved that it knows the cluster
         /// key.

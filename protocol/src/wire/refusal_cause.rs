@@ -1,6 +1,6 @@
-//! The causes of refusals, and whether a retry can succeed.
+//! The causes for which requests are refused, and whether a retry can succeed.
 //!
-//! [`Refusal::cause`] matches all refusals, so that a new one needs a cause.
+//! [`Refusal::cause`] is an exhaustive match, so a new kind of refusal does not compile until it is given a cause.
 
 use super::reply::Refusal;
 use crate::trouble::Trouble;

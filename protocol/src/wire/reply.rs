@@ -22,7 +22,7 @@ pub struct Receipt {
     pub required: u8,
     /// The number of replicas that had answered, or acknowledged durably, when the reply was sent.
     pub answered: u8,
-    /// True if only replicas counted, and no fallbacks.
+    /// True if only the key's own replicas counted towards the quorum, and no fallback nodes.
     pub strict: bool,
 }
 
@@ -31,8 +31,8 @@ fields!(Receipt: epoch, coordinator, replicas, required, answered, strict);
 /// The reply to a request for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataReply {
-    /// A get has found live versions: all values of `object` that are not tombstones. The context is encoded from
-    /// `object` and `token_low`.
+    /// A get has found at least one value. The values are the versions in `object` that are not tombstones. The causal
+    /// context for the client is computed from `object` and `token_low`.
     Found {
         receipt: Receipt,
         /// The low 32 bits of the key's token.
@@ -47,8 +47,8 @@ pub enum DataReply {
         token_low: u32,
         object: Option<EncodedObject>,
     },
-    /// A put or delete is durable on `receipt.answered` replicas. `object` is the coordinating replica's copy, from
-    /// which the context is encoded.
+    /// A put or delete has succeeded, and is durable on `receipt.answered` replicas. `object` is the coordinating
+    /// replica's copy, from which the causal context for the client is computed.
     Stored {
         receipt: Receipt,
         /// The low 32 bits of the key's token.
@@ -60,7 +60,8 @@ pub enum DataReply {
         receipt: Receipt,
         /// The low 32 bits of the key's token.
         token_low: u32,
-        /// The register with the version that the change has created, and the sum if the change was an addition.
+        /// The register after the change. It holds the version that the change has created and, for an `Add`, the
+        /// resulting sum.
         object: EncodedObject,
     },
     /// The condition of a change was not met, and the register is unchanged.
@@ -73,14 +74,15 @@ pub enum DataReply {
     /// The result of a successful register edit. It is returned to the requester inside the node, and has no wire
     /// encoding.
     Edited { receipt: Receipt, answer: Bytes },
-    /// The result of a watch get. `reply` is `Found` or `NotFound`.
+    /// The result of a `WatchGet` request, which reads a watched key. The inner `reply` is `Found` or `NotFound`.
     Watched { identity: StateIdentity, reply: Box<DataReply> },
     /// The keys listed from one shard's virtual nodes, which form part of a [`crate::key_list::KeyPage`].
     Keys {
         receipt: Receipt,
         /// The keys, sorted by token.
         keys: Vec<ObjectKey>,
-        /// The position at which the listing continues. All keys of these virtual nodes before it have been listed.
+        /// The ring position at which the key listing continues. In this shard's virtual nodes, all keys before that
+        /// position have been listed.
         next: KeyCursor,
     },
     /// Keys cannot be listed, because the node `name` runs a version that does not support it.
@@ -132,10 +134,10 @@ numbered! {
         BadContext = 7,
         /// The causal context contains a timestamp that is more than [`crate::limits::CLOCK_SKEW_MAX`] in the future.
         ContextFromFuture = 8,
-        /// R or W is 0, more than N, or invalid.
+        /// The read or write quorum size (R or W) is 0, exceeds the replication factor N, or is otherwise invalid.
         BadQuorum = 9,
-        /// The key has [`crate::limits::SIBLINGS_MAX`] siblings, or its object has the maximum size. A put with a
-        /// context merges them.
+        /// The key already has [`crate::limits::SIBLINGS_MAX`] siblings (concurrent versions), or its object has the
+        /// maximum size. A put with a causal context merges the siblings.
         TooManySiblings = 10,
         /// The clocks of this node and its peers differ too much. Another node may accept the request.
         ClockSkew = 11,

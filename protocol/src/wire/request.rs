@@ -22,7 +22,8 @@ pub enum Level {
 }
 
 impl Level {
-    /// The number of answers required from this many replicas; `None` if there are too few. `Default` means a quorum.
+    /// Returns how many of `replicas` replicas must answer at this consistency level, or `None` if the level cannot be
+    /// met. The level `Default` counts as a quorum.
     #[inline]
     pub fn required(self, replicas: u8) -> Option<u8> {
         match self {
@@ -87,8 +88,8 @@ pub enum DataRequest {
         key: ObjectKey,
         options: RequestOptions,
     },
-    /// A get for a [`crate::watch`]. It reads a strict majority that includes this node's copy, and writes the result
-    /// back to the replicas.
+    /// Reads a key on behalf of a [`crate::watch`]. It reads a majority of the key's replicas, including this node and
+    /// no fallback nodes, and writes the result back to the replicas.
     WatchGet {
         key: ObjectKey,
         options: RequestOptions,
@@ -137,8 +138,9 @@ pub struct Change {
     pub client: u64,
     /// The sequence number of the change, which grows with each change of this client.
     pub number: u64,
-    /// A topology epoch that the client knew when it first sent this change, or 0 if it knew none. If the register has
-    /// since dropped changes from its deduplication history, this change may be one of them.
+    /// A topology epoch that the client knew when it first sent this change, or 0 if it knew none. It serves to detect
+    /// duplicates: if the register has forgotten the outcomes of any changes since that epoch, an earlier attempt of
+    /// this change may be among them.
     pub since: u64,
     /// The context from the last reply that the client received for the key. Empty if there was no such reply.
     pub context: Bytes,

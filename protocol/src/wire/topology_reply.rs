@@ -37,7 +37,8 @@ pub struct SyncState {
     /// The number of pending repair comparisons with reachable replicas. A comparison becomes pending when the node
     /// starts, or when either side has been unreachable.
     pub comparisons_left: u32,
-    /// The total number of comparisons: one for each replica group and each of its other replicas.
+    /// The total number of repair comparisons for the node. Each replica group (set of keys with the same replicas)
+    /// needs one comparison with each of its other replicas.
     pub comparisons: u32,
     /// The estimated time for the remaining comparisons at the current rate; zero if unknown.
     pub time_left: Duration,

@@ -1,4 +1,5 @@
-//! The encoding of `CHANGES`, its reply, and the fields that the reply to `WATCH_GET` adds to an answer.
+//! The wire encoding of key watches: the `CHANGES` request, its reply, and the extra fields in the reply to
+//! `WATCH_GET`.
 
 use bytes::Bytes;
 use core::time::Duration;
@@ -26,7 +27,8 @@ fields!(Notification: key, digest);
 fields!(StateIdentity: digest, live_digest, expired_until, expires_in);
 
 impl ChangesQuery {
-    /// Appends the frame: `u64 epoch | u32 wait | u32 length | position | u8 kind | filter`.
+    /// Appends this query to `out` as a `CHANGES` frame. The body's fields are, in order: `u64 epoch | u32 wait | u32
+    /// length | position | u8 kind | filter`.
     pub fn encode(&self, request_id: u32, out: &mut Vec<u8>) {
         let frame = begin_frame(out, Opcode::KeyChanges, request_id);
         self.epoch.append(out);

@@ -112,7 +112,8 @@ impl Shard {
         }
     }
 
-    /// Handles the end of the pending bulk change. `is_whole` is false if the store has applied only a part of it.
+    /// Handles the completion of the pending bulk operation on the store (an ingest, import or range drop). `is_whole`
+    /// is false if the store has applied only a part of it.
     pub(crate) fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
         let mut imported = Default::default();
         match self.bulk.pending.take() {
@@ -127,9 +128,10 @@ impl Shard {
         self.handle(now, Event::Ingested { is_whole, imported }, out);
     }
 
-    /// True if the store can accept a bulk change. Otherwise reports the change to the core as failed. A bulk change is
-    /// refused while a data loss is still unrecorded, because the gap in the store is then the only evidence of the
-    /// loss.
+    /// Returns true if the store can accept a bulk change. Otherwise reports the change to the protocol core as failed.
+    ///
+    /// Bulk changes are refused while a data loss is not yet recorded durably. Until then the gap in the store is the
+    /// only evidence of the loss.
     fn may_change_in_bulk(&mut self) -> bool {
         let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
         if !may_change {

@@ -1,5 +1,6 @@
 //! Remote calls between the admin services of two nodes, such as for a cluster-wide backup. The first shard of each
-//! node transports the calls without interpreting them.
+//! node transports the calls without interpreting them. In the diagram, a call travels right to the remote node
+//! ("there"), and its answer returns on the second line.
 //!
 //! ```text
 //! admin side ──call──► first shard ──CALL──► first shard there ──Output::Call──► admin side there
@@ -30,7 +31,7 @@ pub struct Call {
     pub to: NodeId,
     pub kind: u16,
     pub body: Bytes,
-    /// Timeout, at most [`CALL_WITHIN_MAX`].
+    /// How long to wait for the call's answer, at most [`CALL_WITHIN_MAX`].
     pub within: Duration,
 }
 
@@ -70,8 +71,9 @@ pub enum CallFailure {
 /// The calls of this node that wait for their answers.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    /// The last ticket (call ID) issued. Tickets count up from [`Introduction::life`](crate::Introduction::life), so
-    /// that answers meant for an earlier run of the process match no call.
+    /// The last call ID issued. IDs count up from the process's start time,
+    /// [`Introduction::life`](crate::Introduction::life), so that a late answer meant for an earlier run of the process
+    /// matches no call.
     last: u64,
     waiting: BTreeMap<u64, Waiting>,
 }
@@ -165,7 +167,7 @@ impl CallAnswer {
         status: 503,
         body: Bytes::from_static(br#"{"error":"too many calls wait there: try again later"}"#),
     };
-    /// Replaces an answer that exceeds [`CALL_BODY_BYTES_MAX`].
+    /// The error answer that is sent in place of an admin call's answer if that exceeds [`CALL_BODY_BYTES_MAX`].
     const TOO_LONG: CallAnswer =
         CallAnswer { status: 500, body: Bytes::from_static(br#"{"error":"the answer is too long for a call"}"#) };
 }

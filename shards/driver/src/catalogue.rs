@@ -1,6 +1,9 @@
 //! Schedules the maintenance steps of the catalogue (the index of key names) on the store thread, and keeps its last
 //! report.
 //!
+//! On each tick, the shard samples a few more keys of the memtable. A job on the store thread performs one maintenance
+//! step and counts the keys. The shard collects the job's report at a later tick.
+//!
 //! ```text
 //! ticks: sample the memtable, some entries each ──► job: step, count ──► report, polled at a later tick
 //! ```
@@ -24,8 +27,8 @@ pub(crate) struct CatalogueJobs {
     asked_at: Option<Instant>,
     /// The sample of the memtable's keys that is currently being collected.
     recent: Option<RecentKeys>,
-    /// The last log sequence number and the checkpoint count at the start of the last memtable sample, used to skip a
-    /// sample if nothing has changed. `None` if the stored key names have changed since.
+    /// The shard's log sequence number and checkpoint count when the last sample of memtable keys began. If both are
+    /// unchanged, no new sample is needed. `None` means that the stored key names have changed since that sample.
     sampled: Option<(Lsn, u64)>,
     next_sample: Instant,
 }
@@ -37,8 +40,8 @@ impl Shard {
         &self.catalogue.report
     }
 
-    /// Collects the report of the last catalogue job, and sends the next job to the store thread if it is due. Called
-    /// on each tick.
+    /// Drives the background work of the catalogue (the index of key names). Collects the last job's report, and sends
+    /// the next job to the store thread if it is due. Called on each tick.
     pub(crate) fn tick_catalogue(&mut self, now: Now) {
         let jobs = &mut self.catalogue;
         match jobs.answer.as_ref().map(Receiver::try_recv) {

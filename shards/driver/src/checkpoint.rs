@@ -1,5 +1,8 @@
 //! Checkpoints: writing the memtable to the sorted store.
 //!
+//! When a checkpoint is due, the memtable is frozen and the store thread writes it. The checkpoint is finished once the
+//! log's manifest records it.
+//!
 //! ```text
 //! due ──frozen──► wanted ──taken by the store thread──► being written ──applied──► named by the log's manifest ──► finished
 //! ```
@@ -35,13 +38,15 @@ pub(crate) struct Checkpoint {
     pub(crate) seconds_a_byte: f64,
     /// When space was last freed on a full disk.
     pub(crate) relieved_at: Instant,
-    /// The log sequence number up to which all deletes were written to the sorted store early, before their checkpoint.
+    /// On a full disk, deletes are written to the sorted store ahead of their checkpoint. This is the log sequence
+    /// number up to which all deletes have been written that way.
     pub(crate) deletes_written: Arc<AtomicU64>,
 }
 
-/// Returns the fraction of the next memtable that may be filled, `taken` seconds into a checkpoint that is expected to
-/// take `expected` seconds. The limit rises to 0.75 as the checkpoint progresses. If the checkpoint overruns, the limit
-/// approaches 1 ever more slowly.
+/// Returns the fraction of the new memtable that writes may fill while the old one is being checkpointed. `taken` is
+/// the checkpoint's elapsed time and `expected` its expected duration, both in seconds.
+///
+/// The fraction rises to 0.75 at the expected duration. After that it approaches 1 ever more slowly.
 fn fill_allowed(taken: f64, expected: f64) -> f64 {
     let part = taken / expected.max(f64::MIN_POSITIVE);
     FILL_FREE.max(if part <= 1.0 { 0.75 * part } else { 1.0 - 0.25 / part })

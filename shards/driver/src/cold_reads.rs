@@ -20,10 +20,11 @@ use crate::shard::{Phase, Shard};
 pub(crate) struct ColdReads {
     /// Reads not yet sent to the store thread.
     waiting: Vec<ColdRead>,
-    /// The tags of all reads without an answer, sent or not.
+    /// The IDs of all disk reads that the store thread has yet to answer, including those not yet sent to it.
     unanswered: BTreeSet<u64>,
     scans: Vec<Scan>,
-    /// True if the store thread was asked for the current key filter and has not answered yet.
+    /// True if the store thread was asked for a current snapshot of the Bloom filters and indexes, and has not answered
+    /// yet.
     awaits_filter: bool,
     /// The store thread has ended: only memory can be read.
     pub(crate) has_ended: bool,
@@ -60,8 +61,8 @@ impl Shard {
         self.cold_reads.waiting.push(read);
     }
 
-    /// Requests the current key filter from the store thread after a compaction. Until it arrives, the disk space of
-    /// the replaced files is not freed.
+    /// After a compaction, asks the store thread for a new snapshot of the Bloom filters and indexes. The old snapshot
+    /// keeps the replaced files open, so their disk space is not freed until the new one arrives.
     pub(crate) fn refresh_filter(&mut self, out: &mut Outputs) {
         let is_due = self.store.is_filter_outdated() && !self.cold_reads.has_ended && self.phase != Phase::Stopping;
         if is_due && !core::mem::replace(&mut self.cold_reads.awaits_filter, true) {
@@ -69,9 +70,11 @@ impl Shard {
         }
     }
 
-    /// Takes back a request that did not fit into the store thread's queue. It is sent again at the end of the next
-    /// event loop turn, unless the thread has ended. Reads and scans whose operation has ended are dropped, so their
-    /// number never exceeds that of the operations.
+    /// Requeues a request that did not fit into the store thread's queue. It is sent again at the end of the next event
+    /// loop turn, unless the thread has ended.
+    ///
+    /// A read or scan is dropped if the operation that needed it has ended. So there are never more queued reads and
+    /// scans than operations.
     pub fn take_back(&mut self, request: StoreRequest) {
         if self.cold_reads.has_ended {
             return;
@@ -161,9 +164,11 @@ impl Shard {
         self.handle(now, Event::Loaded { ticket: Ticket::from_u64(read.tag), found }, out);
     }
 
-    /// True if no other replica holds the key. In that case, an object that may be older than a lost version is
-    /// reported as unreadable. If other replicas exist, the core asks them first and serves nothing from the damaged
-    /// range until they have answered.
+    /// True if no other replica holds the key.
+    ///
+    /// This decides how reads from a range with lost data are handled. Without other replicas, a stored object is
+    /// reported as unreadable if a newer version may have been lost. With other replicas, the protocol core serves
+    /// nothing from that range until they have answered.
     pub(crate) fn is_only_copy(&self, key: &ObjectKey) -> bool {
         let keyspace = self.view().keyspace(key.keyspace());
         keyspace.is_none_or(|keyspace| self.view().copies_of(keyspace) == 1)
@@ -181,8 +186,8 @@ impl Shard {
         LoadResult::Unreadable
     }
 
-    /// Handles the end of the store thread by failing all reads and bulk changes that the core still awaits. Scans stay
-    /// unanswered, so this shard takes no part in repair.
+    /// Handles the exit of the store thread by failing all reads and bulk changes that the protocol core still awaits.
+    /// Range scans are left unanswered, which keeps this shard out of repair.
     fn lose_store_thread(&mut self, now: Now, reason: String, out: &mut Outputs) {
         let shard = self.index.0;
         tracing::error!(shard, reason, "the storage thread has exited; keys that are not in memory cannot be read");

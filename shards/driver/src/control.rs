@@ -52,7 +52,8 @@ pub(crate) struct Control {
     ready_since: Option<Instant>,
     pub(crate) readmission: Readmission,
     sweep_interval: Duration,
-    /// When the next tombstone sweep became due. The sweep starts once all members report that they are settled.
+    /// When the next tombstone sweep (a cluster-wide purge of deleted objects) became due. The sweep starts once all
+    /// members report that they are ready for it.
     pub(crate) sweep_due_since: Option<Instant>,
     anonymous_clients: u32,
 }
@@ -341,8 +342,8 @@ impl Shard {
     /// - remove a member that has left the ring and handed over its data;
     /// - sweep deleted objects.
     ///
-    /// Only keepers (the members that vote on the topology) propose any but the first. Each keeper waits
-    /// [`CONCLUDE_AFTER`] longer than the keeper before it.
+    /// Any member may propose the first kind of change. The other kinds are proposed only by keepers (the members that
+    /// vote on the topology). Each keeper waits [`CONCLUDE_AFTER`] longer than the keeper before it.
     fn conclude_change(&mut self, now: Now, out: &mut Outputs) {
         let is_full = self.disk.condition() == DiskCondition::Full;
         let Some(control) = &mut self.control else { return };

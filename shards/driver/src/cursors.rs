@@ -1,8 +1,9 @@
-//! Saves the repair cursors in the shard's catalogue (its metadata store), and loads them at the next start.
+//! Saves the repair cursors in the shard's catalogue (its metadata store), and loads them at the next start. A repair
+//! cursor is the position in another replica's log up to which this shard has merged everything.
 //!
-//! After a power cut the catalogue may return an older value, with cursors that a data loss (wound) has since
-//! invalidated. So the value starts with the shard's lineage and its count of recorded wounds, and is ignored unless
-//! both match the manifest.
+//! After a power cut the catalogue may return older cursors, which a data loss has since made invalid. To detect this,
+//! the saved value starts with the ID of the shard's log history and its count of recorded data losses. The value is
+//! ignored unless both match the manifest.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use rondo_storage::{Manifest, StoreJob};
 use crate::limits::{CURSORS_LOOK_INTERVAL, CURSORS_SAVE_INTERVAL};
 use crate::shard::Shard;
 
-/// The key under which the repair cursors are stored in the shard's catalogue.
+/// The key under which the repair cursors (positions in other replicas' logs) are stored in the shard's metadata store.
 const NAME: &str = "cursors";
 
 /// Tracks when the repair cursors were last saved, and what was saved.
@@ -24,10 +25,11 @@ pub(crate) struct CursorSaver {
     pub(crate) wounds_noted: u64,
     looked_at: Instant,
     saved_at: Instant,
-    /// The epoch, data loss count and in-sync state at the last save. A change in any of them makes the saved cursors
-    /// mostly obsolete, and triggers a new save.
+    /// The topology epoch, the count of data losses, and whether the shard was in sync, when the repair cursors were
+    /// last saved. If any of the three changes, most saved cursors are obsolete, so they are saved again.
     saved_in: Option<(u64, u64, bool)>,
-    /// The last value saved, kept so that an idle shard writes nothing.
+    /// The encoded repair cursors as last saved. Unchanged cursors are not saved again, so an idle shard writes
+    /// nothing.
     saved: Bytes,
 }
 
@@ -37,7 +39,8 @@ impl CursorSaver {
         CursorSaver { lineage, wounds_noted, looked_at: now, saved_at: now, saved_in: None, saved: Bytes::new() }
     }
 
-    /// Returns the saved repair cursors for a starting shard's core, or an empty buffer if no valid ones were saved.
+    /// Returns the repair cursors (positions in other replicas' logs) that were saved before the shard restarted.
+    /// Returns an empty buffer if no valid ones were saved.
     pub(crate) fn find(&self, values: &BTreeMap<String, Bytes>) -> Bytes {
         let header = self.header();
         let value = values.get(NAME).filter(|value| value.starts_with(&header));

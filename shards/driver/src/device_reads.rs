@@ -1,6 +1,9 @@
 //! Reads keys from the runs (sorted files on disk). The shard requests many pages from the device concurrently, and
 //! they may complete in any order.
 //!
+//! A lookup is queued until a slot for a device read is free. After each read, the lookup either continues with another
+//! read, returns its result, or is handed to the store thread.
+//!
 //! ```text
 //! load ─► queued ──a free slot──► Output::Read ──read_done──► the next run, the result, or the store thread
 //! ```
@@ -24,10 +27,11 @@ pub struct ReadId(usize);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeviceReads {
-    /// Gets that have not started. Gets of finished operations are pruned when the queue grows long, so its length is
-    /// bounded by the core's limit on operations.
+    /// Disk lookups that have not started yet. When the queue grows long, lookups whose operation has already ended are
+    /// removed. The limit on concurrent operations therefore also bounds this queue.
     queued: VecDeque<ColdRead>,
-    /// The length of the queue after it was last pruned.
+    /// The length of the queue of disk lookups after obsolete entries were last removed, or its smallest length since
+    /// then.
     awaited: usize,
     /// The gets that wait for a device read, indexed by read id.
     slots: Vec<Option<ColdGet>>,
@@ -48,7 +52,7 @@ impl DeviceReads {
 }
 
 impl Shard {
-    /// Begins queued gets as long as there are free slots.
+    /// Starts queued disk lookups for as long as the limit on concurrent device reads allows.
     pub(crate) fn begin_gets(&mut self, now: Now, out: &mut Outputs) {
         while self.device_reads.has_slot()
             && let Some(read) = self.device_reads.queued.pop_front()

@@ -1,4 +1,4 @@
-//! Tracks the condition of the disk, and tells the core which writes the disk accepts.
+//! Tracks the condition of the disk, and tells the protocol core which kinds of writes the disk currently accepts.
 
 use core::time::Duration;
 
@@ -29,7 +29,7 @@ impl Shard {
         self.look_at_disk(now, out);
     }
 
-    /// Reassesses the disk. Tells the core if the set of accepted writes changes.
+    /// Reassesses the disk's condition. Notifies the protocol core if this changes which kinds of writes are accepted.
     pub(crate) fn look_at_disk(&mut self, now: Now, out: &mut Outputs) {
         let before = self.disk.condition();
         let takes = self.disk.look(since_start(now), self.room);

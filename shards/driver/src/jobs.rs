@@ -27,9 +27,10 @@ pub struct JobStart {
     /// Identifies the log history that the record numbers (LSNs) belong to. LSNs from different lineages cannot be
     /// compared.
     pub lineage: u64,
-    /// The sorted store durably holds all records up to this one.
+    /// The log sequence number up to which the sorted store durably holds all records.
     pub upto: Lsn,
-    /// The largest hybrid logical clock bound among the records up to `upto`.
+    /// An upper bound on the timestamps that the shard's hybrid logical clock has issued. It is the largest such bound
+    /// stored in the log records up to `upto`.
     pub hlc_bound: u64,
     /// The data that the shard has lost and not recovered.
     pub wounds: Wounds,
@@ -69,7 +70,8 @@ pub(crate) struct Jobs {
     /// The waiting jobs, each with the LSN that the sorted store must reach first.
     waiting: VecDeque<(Lsn, ShardJob)>,
     refused: VecDeque<StoreJob>,
-    /// The shard state to pass to the next job. Its `wounds` (ranges with lost data) are filled in when the job starts.
+    /// The shard state to pass to the next background job. Its `wounds` field (the ranges with lost data) is set only
+    /// when the job starts.
     start: JobStart,
 }
 

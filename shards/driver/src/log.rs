@@ -42,7 +42,7 @@ pub enum LogDone {
     /// All records up to `upto` are durable.
     Written {
         upto: Lsn,
-        /// Size of the batch.
+        /// The size in bytes of the batch of log records that was written.
         bytes: usize,
         attempt: Attempt,
     },

@@ -1,5 +1,8 @@
 //! Chooses the next task for the log's writer and handles its results.
 //!
+//! The writer is busy while it writes records, records a checkpoint or a data loss (wound) in the manifest, or reserves
+//! disk space. A stopping shard seals the log, which records its end, and then stops the store thread.
+//!
 //! ```text
 //! idle ──records, an applied checkpoint, wounds, a reserve to refill──► busy ──done──► idle
 //!   ╰──stopping, and everything is durable (or the disk has refused for 3 s)──► sealed ──► the store thread ends ──► ended
@@ -41,7 +44,8 @@ pub(crate) struct LogState {
     pub(crate) has_unrecorded_loss: bool,
     note_not_before: Instant,
     stopping_since: Option<Instant>,
-    /// True once the log is being sealed. From then on the core gets no event that could make it append.
+    /// True once the log is being sealed (closed for shutdown). From then on the protocol core receives no event that
+    /// could make it append to the log.
     pub(crate) is_sealing: bool,
     end: End,
 }
@@ -78,8 +82,8 @@ impl Shard {
         }
     }
 
-    /// Returns the next log write: the batch that the disk last refused, once it may be retried, or a new batch if none
-    /// was refused.
+    /// Returns the next batch to write to the log. A batch that the disk has refused comes first, as soon as it may be
+    /// retried. A new batch is formed only if there is no refused one.
     fn next_write(&mut self, now: Now) -> Option<LogTask> {
         if self.log.held.is_some() && !self.disk.may_try(since_start(now)) {
             return None;
@@ -169,8 +173,9 @@ impl Shard {
         }
     }
 
-    /// Returns `None` until the shard has finished stopping. After that, returns whether the stop was clean (everything
-    /// appended is durable and nothing was lost), so that the node may keep its incarnation number.
+    /// Returns `None` until the shard has finished stopping, and then whether the stop was clean. A stop is clean if
+    /// everything appended is durable and nothing was lost. Only then may the node keep its incarnation number, which
+    /// is part of its version IDs, after a restart.
     pub fn ended(&self) -> Option<bool> {
         match self.log.end {
             End::Told { is_durable } if self.cold_reads.has_ended => Some(is_durable && self.core.may_keep_actor()),

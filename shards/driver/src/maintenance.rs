@@ -18,7 +18,7 @@ pub struct MaintenanceReport {
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
     report: MaintenanceReport,
-    /// Bytes written before the store was reopened.
+    /// The number of bytes that the sorted store had written before it was last reopened.
     written_before: u64,
     is_measuring: bool,
     measured_at: Option<Instant>,

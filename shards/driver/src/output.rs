@@ -35,8 +35,8 @@ pub enum Output {
     /// [`Shard::store_answered`](crate::Shard::store_answered). If the thread's queue is full, return the request with
     /// [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),
-    /// Durably replace the node's saved agreement state, then call [`Shard::kept`](crate::Shard::kept). Only the first shard emits this,
-    /// and not again before that call.
+    /// Durably replace the node's saved state of the topology consensus, then call [`Shard::kept`](crate::Shard::kept).
+    /// Only the node's first shard emits this output, and it emits no further one until that call.
     Keep(Box<DurableState>),
     /// Pass the new topology to all shards of the node, this one included, with [`Shard::adopt`](crate::Shard::adopt). If the node is not a
     /// member of it, the node must stop.

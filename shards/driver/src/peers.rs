@@ -88,8 +88,9 @@ pub enum ExpectedKey {
 }
 
 impl Introduction {
-    /// Returns the address of the admin port for other members. If the port listens on all addresses, this is the host
-    /// of the peer address. If it listens on loopback only, it is advertised only when peers use loopback, too.
+    /// Returns the address at which other members can reach the admin port. If the port listens on all interfaces, the
+    /// host is taken from this node's peer address. If it listens on loopback only, the result is `None` unless the
+    /// peer address is a loopback address too.
     pub(crate) fn admin_addr(&self) -> Option<Arc<str>> {
         let (admin, peer) = (&self.admin.as_ref()?.address, self.addresses.own.as_deref());
         let peer_host = peer.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
@@ -107,16 +108,16 @@ pub(crate) fn is_loopback(address: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Methods that report peer link events. The resulting link actions are deferred to the end of the event loop turn, by
-/// which time the caller knows the link's ticket (its handle).
+/// Methods that report events on peer links. The actions that result from an event are deferred to the end of the event
+/// loop turn. This lets the caller learn a new link's handle (ticket) before any action refers to it.
 impl Shard {
     /// Registers a link that a peer has opened to this shard, after [`Shard::judge`] has accepted the peer.
     pub fn accept_link(&mut self, now: Now, caller: Caller) -> Ticket {
         self.links.accept(caller, now.instant, &mut self.link_actions)
     }
 
-    /// Registers an established outgoing link to shard `to`. If the peer has fewer shards than assumed, `answer` is
-    /// from another shard.
+    /// Registers an established outgoing link to shard `to` of a peer. `answer` describes the shard that actually
+    /// answered, which differs from `to` if the peer has fewer shards than assumed.
     pub fn dial_succeeded(&mut self, now: Now, to: PeerShard, answer: Caller) -> Ticket {
         self.links.dial_succeeded(to, answer, now.instant, &mut self.link_actions)
     }
@@ -179,9 +180,9 @@ impl Shard {
     /// Returns the key with which shard `to` must authenticate when dialled. Normally this is the key that the members
     /// have agreed on.
     ///
-    /// A node that has been unreachable for some seconds may have returned with a new data directory, while too few
-    /// members are up to agree on its new key. Such a node must prove that it knows the cluster key instead, unless the
-    /// cluster is open to any node.
+    /// There is an exception for a node that has been unreachable for some seconds. It may have returned with a new
+    /// data directory and a new key, and too few members may be up to agree on that key. Such a node must prove that it
+    /// knows the cluster key instead, unless the cluster is open to any node.
     pub fn expected_key(&self, to: PeerShard) -> ExpectedKey {
         let Introduction { has_cluster_key, is_open, .. } = self.introduction;
         // A node that uses only loopback addresses accepts any peer, even if it is not configured as open.

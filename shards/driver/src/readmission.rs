@@ -1,4 +1,4 @@
-//! Detects members that run on copied data directories, and proposes to restore their votes.
+//! Detects members that run on copied data directories, and proposes to restore their right to vote on the topology.
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
@@ -12,8 +12,9 @@ use crate::shard::Shard;
 #[derive(Debug, Default)]
 pub(crate) struct Readmission {
     looked: Instant,
-    /// When `copies` last changed. If two nodes run under one name, one on the original data directory and one on a
-    /// copy, the list keeps changing and neither node gets its vote back.
+    /// When the list of members on copied data directories (`copies`) last changed. The list must be stable before
+    /// those members may vote again. It keeps changing if two nodes run under one name, one on the original directory
+    /// and one on a copy, so neither gets its vote back.
     since: Instant,
     copies: Vec<(u64, u64)>,
 }

@@ -44,7 +44,8 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Ends the loan of the buffer. `rest` holds the unprocessed bytes, and `has_taken` is true if any were processed.
+    /// Takes the shared receive buffer back from the connection that was just processed. `rest` holds that connection's
+    /// unprocessed bytes. `has_taken` is true if the connection has processed any bytes.
     pub fn take_back(&mut self, rest: &mut BytesMut, has_taken: bool) {
         if self.is_lent || has_taken {
             // Copy the remaining bytes, so that they do not pin a large buffer.

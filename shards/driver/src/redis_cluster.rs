@@ -29,9 +29,9 @@ pub struct RedisReach<'a> {
 }
 
 impl RedisReach<'_> {
-    /// Returns the external address of the Redis port as HOST:PORT. If both client ports listen on the same host, the
-    /// host is the one advertised to clients. Returns `None` if the port listens only on loopback while other nodes run
-    /// on other machines.
+    /// Returns the external address of the Redis port as HOST:PORT. If the Redis port and the binary protocol's port
+    /// listen on the same host, the result uses the host advertised to binary clients. Returns `None` if the Redis port
+    /// listens only on loopback while other nodes run on other machines.
     pub fn address(self) -> Option<Arc<str>> {
         let RedisReach { redis, listen, advertised, peer } = self;
         let is_elsewhere = |address: &str| is_loopback(address) && !peer.is_some_and(is_loopback);
@@ -84,8 +84,10 @@ impl Shard {
     }
 }
 
-/// True if, for at least one Redis database, enough nodes are reachable to write at least half of its keys. Requiring
-/// all keys would leave no node to offer to clients as soon as two nodes of a large cluster fail.
+/// True if enough nodes are reachable to write at least half of the keys of some Redis database.
+///
+/// Requiring all keys to be writable would be too strict. As soon as two nodes of a large cluster failed, no node could
+/// be reported to clients as available.
 fn writes_most_keys(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> bool {
     let reachable = view.ring.nodes().iter().filter(|node| is_reachable(node.id)).count();
     if reachable == view.ring.nodes().len() {

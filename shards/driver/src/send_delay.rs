@@ -3,12 +3,14 @@
 //!
 //! One send costs the kernel as much as ten replicated objects do. A write whose record is waiting for the next batch
 //! of the local log cannot become durable locally before that batch starts. So a busy shard holds the write's
-//! replication messages until then, and sends them together with those of later turns.
+//! replication messages ("copies" below) until then, and sends them together with those of later turns. Any one of the
+//! four events in the diagram ends the delay.
 //!
 //! ```text
 //! copies wait ──the log finishes a task | a tick | any other message | many bytes──► all are sent
 //! ```
-//! A lightly loaded shard sends immediately, because the delay adds up to one log commit to a write's latency.
+//! A lightly loaded shard sends immediately, because the delay can increase a write's latency by the duration of one
+//! log commit.
 
 use rondo_protocol::wire::peer::PeerMessage;
 

@@ -68,7 +68,8 @@ use crate::maintenance::Maintenance;
 use crate::output::{Output, Outputs};
 use crate::peers::{Introduction, LINK_LOOK_INTERVAL};
 
-/// Everything that one core of a node owns, except sockets, threads and files.
+/// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
+/// caller.
 #[derive(Debug)]
 pub struct Shard {
     pub(crate) index: ShardIndex,
@@ -104,11 +105,11 @@ pub struct Shard {
     pub(crate) rate: Rate,
     pub(crate) phase: Phase,
     pub(crate) counters: Counters,
-    /// The overload state last reported to the core.
+    /// Whether the shard was overloaded, as last reported to the protocol core.
     has_told_overload: bool,
     effects: Effects,
     pub(crate) follow_ups: VecDeque<Event>,
-    /// Appended objects, recorded after [`Shard::watch_appends`].
+    /// The objects appended to the log, recorded for tests. `None` until [`Shard::watch_appends`] starts the recording.
     appends: Option<Vec<(ObjectKey, EncodedObject)>>,
 }
 
@@ -233,16 +234,19 @@ impl Shard {
         self.perform_all(now, out);
     }
 
-    /// Passes an event to the core. After the log is sealed, all events except requests are dropped, and the core
-    /// refuses the requests. Otherwise a late write would be lost, and after a restart its dot (unique version id)
-    /// could be assigned to another version.
+    /// Passes an event to the protocol core.
+    ///
+    /// Once the log is sealed for shutdown, only requests are passed on, and the core refuses them. All other events
+    /// are dropped. Otherwise a late write would be lost, and after a restart its unique version ID (dot) could be
+    /// assigned to another version.
     fn send_to_core(&mut self, now: Now, event: Event) {
         if !self.log.is_sealing || matches!(event, Event::Request { .. }) {
             self.core.handle(now, event, &mut self.effects);
         }
     }
 
-    /// Passes a peer's message to the core. For the meaning of `known`, see [`ShardCore::on_message`].
+    /// Passes a peer's message to the protocol core. `known` may supply the stored state of the message's key, which
+    /// saves a lookup; see [`ShardCore::on_message`].
     pub(crate) fn send_message_to_core(
         &mut self,
         now: Now,

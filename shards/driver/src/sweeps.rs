@@ -12,8 +12,8 @@ use rondo_storage::{StoreJob, Wound, set_purge_rule};
 use crate::output::Outputs;
 use crate::shard::Shard;
 
-/// Registers the rule that decides which objects may be purged with the storage crate, which treats objects as opaque
-/// bytes. Must be called before the first shard is opened.
+/// Tells the storage crate how to decide when an object may be purged. That crate cannot decide this itself, because it
+/// treats objects as opaque bytes. Must be called before the first shard is opened.
 pub fn teach_storage() {
     set_purge_rule(|object| object::purge_at(object).unwrap_or_default().0);
 }
@@ -59,11 +59,12 @@ impl Shard {
         }
     }
 
-    /// Checks, after a view change, whether this node runs on an outdated copy of its data directory. `before` is the
-    /// tombstone sweep state of the previous view.
+    /// Checks, after a change of the cluster view, whether this node runs on an outdated copy of its data directory.
+    /// `before` is the tombstone sweep state of the previous view.
     ///
-    /// Every sweep needs all members, so a member that has missed the second-to-last sweep must be running on an old
-    /// copy. Its objects may have been deleted since, so it fetches all data again from the other replicas.
+    /// A tombstone sweep (a purge of deleted objects) needs the participation of all members. If this node has no
+    /// record of the second-to-last sweep, its directory must therefore be an old copy. That copy may hold objects that
+    /// were deleted since, so the node fetches all data again from the other replicas.
     pub(crate) fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
         let known = self.view().sweeps;
         if known.horizon != before.horizon {

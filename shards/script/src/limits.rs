@@ -12,8 +12,9 @@ pub const SCRIPTS_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const MACHINES_MAX: usize = 64;
 /// Maximum Lua instructions per script run, excluding the sandbox's own code.
 pub const INSTRUCTIONS_MAX: u32 = 100_000;
-/// Number of Lua instructions between two checks of a script's limits. It is small because one comparison of long
-/// strings can take 10 ms, and prime so that the checks land on every instruction of a loop.
+/// Number of Lua instructions between two checks of a script's limits. The number is small because a single comparison
+/// of long strings can take 10 ms. It is prime so that, over many iterations of a loop, the checks fall on different
+/// instructions and reach all of them.
 pub const INSTRUCTIONS_UNCHECKED: u32 = 17;
 /// Number of elements that `table.insert` and `table.remove` may move without checking for holes (`nil` entries). Each
 /// hole can make Lua rebuild the table.
@@ -22,7 +23,8 @@ pub const MOVES_UNCHECKED: usize = 256;
 pub const CPU_TIME_MAX: Duration = Duration::from_millis(100);
 /// Maximum CPU time of a transaction with scripts, during which all other scripts wait.
 pub const TRANSACTION_CPU_TIME_MAX: Duration = Duration::from_secs(1);
-/// Maximum reply bytes of a transaction with scripts: the same as for one without.
+/// Maximum total bytes of the replies of a transaction that contains scripts. Transactions without scripts have the
+/// same limit.
 pub const TRANSACTION_REPLY_BYTES_MAX: usize = 4 * MEMORY_BYTES_MAX;
 /// Maximum total bytes of the arguments of one `redis.call`, which may repeat the same string many times.
 pub const CALL_BYTES_MAX: usize = 2 * MEMORY_BYTES_MAX;

@@ -124,7 +124,7 @@ impl Machine {
     }
 }
 
-/// Separator in an error text that precedes the script line where the error occurred.
+/// The separator that marks, within an error text, the start of the location (script line) at which the error occurred.
 const PLACE: &str = "\0";
 
 impl Run {

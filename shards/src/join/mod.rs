@@ -1,5 +1,9 @@
 //! How a node with a new data directory joins a cluster, or founds one.
 //!
+//! A node without seed nodes (the setting `join`) founds its own cluster. Otherwise it keeps asking its seeds for
+//! admission. If all seeds are waiting for admission too, an operator can command the node to found a cluster with
+//! them.
+//!
 //! ```text
 //! no `join` ──► founds a cluster of its own
 //! `join` ──► asks these nodes repeatedly ──one is a member, and the members agree──► member
@@ -35,8 +39,8 @@ use crate::security::tls::NodeTls;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 
-/// An operator's command that tells a waiting node to found a cluster with the seed nodes in `join`. It is the channel
-/// on which the operator receives the new topology or an error message.
+/// An operator's command that tells a waiting node to found a cluster with its seed nodes. The command consists only of
+/// the reply channel, on which the operator receives the new topology or an error message.
 pub type FoundingOrder = Sender<Result<Topology, String>>;
 
 /// The result of joining or founding a cluster.

@@ -130,7 +130,7 @@ impl Reactor {
         }
     }
 
-    /// Passes a request to the core that owns its key.
+    /// Passes a client's request to the shard that owns its key.
     #[inline]
     pub(crate) fn route(&mut self, request: ClientRequest) {
         let owner = self.owner_of(request.request.key());

@@ -33,14 +33,14 @@ use crate::security::cluster_proof::ClusterProof;
 use crate::shard::mesh::{FirstMessage, HandedConnection};
 use crate::shard::reactor::Reactor;
 
-/// Connections that are not identified yet.
+/// The accepted connections whose first frame, which identifies the client or peer, has not arrived yet.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     clients: PendingConnections,
     peers: PendingConnections,
     all: AHashMap<Arrival, PendingSocket>,
     received: ReceiveBuffer,
-    /// The last shard that was chosen for a client without a preference.
+    /// The shard last assigned, in round-robin order, to a client that did not ask for a specific shard.
     last_shard: u16,
     refused_logins: RefusedLogins,
 }
@@ -215,7 +215,7 @@ impl Reactor {
         Some(Source::Arrival(arrival))
     }
 
-    /// Handles the bytes of an unidentified connection.
+    /// Processes the bytes just received on a connection that has not yet identified itself with its first frame.
     pub(super) fn take_first(&mut self, arrival: Arrival) -> Next {
         let Some(pending) = self.arrivals.all.get_mut(&arrival) else { return Next::End };
         self.arrivals.received.lend(&mut pending.received);

@@ -48,7 +48,7 @@ impl Outcome {
     }
 }
 
-/// The index of a keyspace's counters.
+/// The index of a keyspace's entry in the shard's list of reply counters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KeyspacePlace(u8);
 
@@ -118,7 +118,7 @@ impl ReplyCounters {
         self.places.get(name).copied().unwrap_or_default()
     }
 
-    /// Records the latency of `count` frames.
+    /// Records in the keyspace's latency histogram that `count` request frames each took `time`.
     pub fn record(&mut self, keyspace: KeyspacePlace, kind: RequestKind, time: Duration, count: u32) {
         self.keyspaces[usize::from(keyspace.0)].latency[kind as usize].record_many(time, count);
     }
@@ -141,7 +141,7 @@ impl ReplyCounters {
         }
     }
 
-    /// Counts the refusal of a command without a valid key.
+    /// Counts a refusal by its reason only, not by keyspace. This also works for commands without a valid key.
     pub(super) fn count_refusal(&mut self, refusal: Refusal) {
         self.refusals[refusal as usize - 1] += 1;
     }

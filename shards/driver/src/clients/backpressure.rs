@@ -119,8 +119,8 @@ impl Connections {
         }
     }
 
-    /// True if `client` is detached (it gets no more replies) and can continue with its commands. Such a connection has
-    /// no socket task to schedule it.
+    /// True if `client` can no longer receive replies but has commands that are ready to run. Such a detached
+    /// connection has no socket task that would schedule it.
     pub(super) fn wants_detached_turn(&self, client: Ticket) -> bool {
         let wants_turn = |connection: &Connection| connection.next_work(self.is_under_pressure()) == Next::Turn;
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))

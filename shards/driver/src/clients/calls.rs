@@ -68,14 +68,15 @@ pub(super) struct Call {
     pub(super) request_id: u32,
     pub(super) arrived: Instant,
     pub(super) kind: RequestKind,
-    /// The kind of the call's individual requests; for a batch, that of its items.
+    /// The kind of the individual requests in this client frame. For a batch, this is the kind of its items, such as
+    /// `Get`.
     pub(super) asked: RequestKind,
     pub(super) keyspace: KeyspacePlace,
-    /// The token of the call's first key.
+    /// The token (ring position) of the first key in this client frame.
     pub(super) token: Token,
-    /// The stage timings of the call's most recently answered request.
+    /// The timestamps of the processing stages of this frame's most recently answered request.
     pub(super) timings: RequestTimings,
-    /// Bytes that the call keeps in memory until it is answered.
+    /// The number of bytes that this client frame keeps in memory until it is answered.
     pub(super) bytes: usize,
     pub(super) batch: Option<Box<Batch>>,
     /// The key listing query that the batch's items belong to, if any.
@@ -85,7 +86,7 @@ pub(super) struct Call {
     pub(super) kept: Vec<ClientRequest>,
 }
 
-/// The answers to a completed call of a Redis client, from which the Redis front end builds replies.
+/// All answers to one request or batch of a Redis client, from which the Redis front end builds its replies.
 #[derive(Debug)]
 pub(super) struct Finished {
     pub(super) client: Ticket,
@@ -176,8 +177,8 @@ pub(super) fn refused(refusal: Refusal) -> DataReply {
     DataReply::Refused { refusal, retry_after: None }
 }
 
-/// Identifies the shard, call and batch item that an answer must be delivered to. The core passes it back with the
-/// answer, encoded as an [`Origin`].
+/// Identifies the shard, client frame and batch item that an answer must be delivered to. It travels with the request,
+/// encoded as an [`Origin`], and the protocol core returns it with the answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Destination {
     /// The shard that owns the client's connection.

@@ -24,7 +24,7 @@ pub(super) struct Demand {
     pub(super) needs_login: bool,
 }
 
-/// The next action of a Redis connection, before limits are applied.
+/// What a Redis connection wants to do next. The connection's limits on requests and memory may still make it wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wish {
     /// Read more bytes from the client.
@@ -34,7 +34,8 @@ pub(super) enum Wish {
     /// Process the connection's commands regardless of limits, because other clients' scripts wait for this connection
     /// or because doing so frees memory.
     UrgentTurn,
-    /// Wait for an answer, a keyspace or request capacity, any of which schedules the connection again.
+    /// The connection waits for an answer, for a keyspace to be created, or for request capacity. Each of these events
+    /// schedules the connection again.
     Wait,
 }
 

@@ -28,7 +28,7 @@ use crate::outgoing::Outgoing;
 pub enum Next {
     /// The connection waits for bytes from the client.
     Read,
-    /// The connection has unprocessed requests and waits for its next turn.
+    /// The connection has unprocessed requests, and waits for the event loop to serve it again.
     Turn,
     /// The connection waits for capacity: earlier requests must be answered, or the client must read its replies.
     Room,
@@ -49,7 +49,7 @@ pub(super) struct Connection {
     pub(super) outgoing: Outgoing,
     /// The remaining items of a partly started batch.
     pub(super) rest: Option<Box<RestOfBatch>>,
-    /// Requests in progress.
+    /// The number of this connection's requests in progress.
     pub(super) in_flight: usize,
     /// The number of gets in progress.
     pub(super) gets: usize,
@@ -59,15 +59,18 @@ pub(super) struct Connection {
     answer_bytes: usize,
     /// Bytes in the connection's buffers, as included in the shard's total.
     pub(super) buffered: usize,
-    /// When the buffers became non-empty, or when a request was last started.
+    /// The time from which the age of the connection's buffered bytes is measured: when its buffers became non-empty,
+    /// or when it last started a request.
     pub(super) buffered_since: Instant,
     /// When reply bytes were last written to the client's socket.
     pub(super) sent_at: Instant,
-    /// True if the last turn ended with requests left unprocessed.
+    /// True if requests were left unprocessed the last time that the event loop served this connection.
     pub(super) is_behind: bool,
-    /// True if the connection is queued for [`Clients::next_listed`](super::Clients::next_listed).
+    /// True if the connection is in the queue of connections to send to or wake, which
+    /// [`Clients::next_listed`](super::Clients::next_listed) drains.
     pub(super) is_listed: bool,
-    /// True if the connection is queued for [`Clients::release_replies`](super::Clients::release_replies).
+    /// True if the connection's replies are held back for batching until
+    /// [`Clients::release_replies`](super::Clients::release_replies) is called.
     pub(super) is_held: bool,
     pub(super) stage: ConnectionStage,
 }
@@ -76,7 +79,7 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct RestOfBatch {
     pub(super) call: Ticket,
-    /// The index of the next item.
+    /// The index, within the client's batch request, of the next item to start.
     pub(super) item: u16,
     pub(super) requests: IntoIter<Result<DataRequest, Refusal>>,
 }
@@ -146,7 +149,8 @@ impl Connection {
         }
     }
 
-    /// The event that the connection's requests wait for, regardless of the connection's stage.
+    /// Returns the event that the connection needs before it can process more requests. Ignores whether the connection
+    /// is being closed.
     pub(super) fn next_work(&self, is_under_pressure: bool) -> Next {
         let wish = match self.codec.demand() {
             Some(demand) if self.rest.is_none() || demand.wish == Wish::UrgentTurn => demand.wish,
@@ -169,7 +173,8 @@ impl Connection {
         waits_for_client && now - self.buffered_since > limit
     }
 
-    /// Records that a get has returned `found` bytes. The expected reply size rises at once and decays slowly.
+    /// Updates the connection's estimate of a get's reply size after a get has returned `found` bytes. The estimate
+    /// rises immediately after a large reply, and decays slowly after small ones.
     pub(super) fn note_found(&mut self, found: usize) {
         self.gets -= 1;
         self.answer_bytes = (found + HEADER_BYTES).max(self.answer_bytes - self.answer_bytes / 8);

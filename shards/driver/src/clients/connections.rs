@@ -42,12 +42,14 @@ pub(super) struct Connections {
     pub(super) routed_keys: Vec<u8>,
     /// Empty send buffers for reuse.
     pub(super) spare: Vec<Vec<u8>>,
-    /// The connections that [`Connections::next_listed`] returns next.
+    /// The connections that have new bytes to send or capacity for further requests. [`Connections::next_listed`] pops
+    /// them.
     pub(super) listed: Vec<Ticket>,
     /// The connections whose replies have been held back since the last [`Connections::release_replies`], without
     /// duplicates.
     pub(super) held: Vec<Ticket>,
-    /// The requests that [`Connections::next_binary`] returns next: at most one batch of gets.
+    /// Decoded requests that wait to be returned by [`Connections::next_binary`]. The queue holds at most one batch of
+    /// gets.
     pub(super) begun: VecDeque<ClientWork>,
     /// Replies whose latency is not recorded yet.
     pub(super) answered: Vec<Answered>,
@@ -65,7 +67,8 @@ pub(super) struct Connections {
     pub(super) counters: ClientCounters,
 }
 
-/// The progress of the current turn, which serves one connection.
+/// Tracks how many requests one connection has started while the event loop is serving it, and the batch size for its
+/// gets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TurnProgress {
     pub(super) begun: usize,

@@ -50,8 +50,8 @@ pub struct OwnAnswer<'a> {
 
 /// The protocol-specific part of [`Connections::take_gets`].
 pub(super) trait GetCodec {
-    /// True if a get that cannot be answered from memory is submitted to the core immediately. If false, it stays in
-    /// the receive buffer and ends the batch.
+    /// True if this protocol submits a get as a regular request as soon as it cannot be answered from memory. If false,
+    /// such a get stays in the receive buffer and ends the current batch of gets.
     const BEGINS_REQUESTS: bool;
 
     /// Decodes the gets at the front of `input` into `gets`, and returns their count. `keys` is scratch space for keys

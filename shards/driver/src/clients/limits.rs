@@ -9,9 +9,11 @@ use rondo_protocol::limits::{
 
 use crate::outgoing::KEPT_BYTES_MAX;
 
-/// Maximum bytes per connection, counting requests in progress, their expected replies, and unsent replies. At the
-/// limit no further request is started. It also caps the reply bytes encoded in one event loop turn, at about half a
-/// millisecond of copying and checksumming.
+/// Maximum bytes per client connection, counting its requests in progress, their expected replies, and its unsent
+/// replies. At the limit the connection starts no further request.
+///
+/// The same limit applies to the reply bytes encoded in one event loop turn. Copying and checksumming that much takes
+/// about half a millisecond.
 pub const CONNECTION_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum bytes in the receive and send buffers of all connections: five of the largest frames. Above the limit, the
 /// connection that has buffered the most for the longest time is closed.
@@ -24,8 +26,8 @@ pub const PRESSURE_BYTES: usize = BUFFERED_BYTES_MAX / 2;
 pub const REQUESTS_BYTES_MAX: usize = 2 * FRAME_BODY_BYTES_MAX;
 /// Bytes of requests in progress above which writes are refused. The rest of the request memory is reserved for reads.
 pub const WRITES_BYTES_MAX: usize = REQUESTS_BYTES_MAX / 4 * 3;
-/// Maximum number of keyspaces with their own counters (about 150 metric series each), chosen in name order at startup.
-/// All other keyspaces share one entry.
+/// Maximum number of keyspaces that have their own request counters, which add about 150 metric series each. At startup
+/// the first keyspaces in name order are chosen. All other keyspaces share one set of counters.
 pub const KEYSPACES_COUNTED_MAX: usize = 32;
 /// Number of slowest requests kept for each report; further slow requests are only counted.
 pub const SLOW_REQUESTS_KEPT: usize = 5;
@@ -37,13 +39,16 @@ pub const ANSWER_BYTES_FIRST: usize = 64 * 1024;
 /// Maximum size of a reply that is sent even under memory pressure. Such a reply fits the kernel's send buffer if the
 /// client has read the earlier ones.
 pub const ANSWER_BYTES_SMALL: usize = 64 * 1024;
-/// How long a client may leave a frame incomplete or replies unread: the longest timeout of a request.
+/// How long a client may leave a frame incomplete or replies unread before it is disconnected. Equal to the maximum
+/// request timeout.
 pub const STALL_LIMIT: Duration = REQUEST_TIMEOUT_MAX;
-/// How long a client may stall while the shard is under memory pressure: the default timeout of a request.
+/// How long a client may leave a frame incomplete or replies unread while the shard is under memory pressure. Equal to
+/// the default request timeout.
 pub const STALL_LIMIT_SHORT: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// How long a connection stays open after its last message, so that the client can read it.
 pub const ENDING_LIMIT: Duration = Duration::from_secs(1);
-/// How long a connection stays open after its last message during shutdown, which waits for the connection to close.
+/// How long a connection stays open after its last message while the node shuts down. The shutdown has to wait for this
+/// time.
 pub const ENDING_LIMIT_AT_STOP: Duration = Duration::from_millis(250);
 /// Maximum number of keys that `KEYS` and `DBSIZE` examine. These commands are meant for operators' tools, and they
 /// slow down other requests.
@@ -51,40 +56,43 @@ pub const REDIS_LIST_KEYS_MAX: usize = 100_000;
 /// Time limit of `KEYS` and `DBSIZE`, equal to the default request timeout. It is needed because each page of the
 /// listing can hold few keys when nodes are busy or most keys belong to other keyspaces.
 pub const REDIS_LIST_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
-/// How long `FLUSHDB` deletes keys before it tells the client to send it again: the longest timeout of a request.
+/// How long `FLUSHDB` keeps deleting keys before it stops and tells the client to repeat the command. Equal to the
+/// maximum request timeout.
 pub const REDIS_FLUSH_WITHIN: Duration = REQUEST_TIMEOUT_MAX;
 /// Number of keys that `FLUSHDB` lists and deletes at a time, equal to the maximum batch size of the binary protocol.
 pub const REDIS_FLUSH_KEYS: u16 = BATCH_ITEMS_MAX as u16;
-/// Maximum backoff before a request is retried on a busy core. The first delay is the one that the core suggests; later
-/// ones grow.
+/// Maximum backoff before a Redis client's request is retried after a `Busy` refusal. The first delay is the one that
+/// the refusal suggests, and later delays grow.
 pub const REDIS_REPEAT_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long the first command on a Redis database waits for its keyspace to be created. Equal to the default request
 /// timeout.
 pub const KEYSPACE_CREATED_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
-/// Maximum number of script updates in flight on one key: as many as the owning shard's core applies in two attempts.
+/// Maximum number of writes by Lua scripts that are in flight on one key. The shard that owns the key can apply this
+/// many in two Paxos attempts.
 pub const SCRIPT_CHANGES_MAX: usize = 2 * REGISTER_CLIENTS_MAX;
 /// Maximum number of scripts in a single-key transaction. The interpreter runs them back to back, which blocks other
 /// clients' scripts for 30 ms if each uses up its instruction budget.
 pub const SCRIPTS_TOGETHER_MAX: usize = 100;
 /// Maximum commands in a single-key transaction that contains scripts. The interpreter runs all of them back to back.
 pub const SCRIPT_TRANSACTION_COMMANDS_MAX: usize = 1024;
-/// Maximum total bytes of the values that the commands of a single-key transaction process. A core copies that much in
-/// a fraction of a second.
+/// Limits the work of a single-key transaction: the maximum total bytes of values that its commands may process. A CPU
+/// core copies that much in a fraction of a second.
 pub const TRANSACTION_WORK_BYTES_MAX: usize = 1024 * VALUE_BYTES_MAX;
 /// Maximum queued or in-progress operations per Redis connection. At the limit no further command is parsed.
 pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
-/// Maximum bytes of a Redis connection's queued operations that are not sent yet: two reads from a socket.
+/// Maximum bytes of a Redis connection's queued operations that are not sent yet. Equal to the size of two socket
+/// reads.
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
 /// Size of a buffer that holds the keys of consecutive `SET` commands, in bytes: enough for a typical pipeline.
 pub const KEY_ARENA_BYTES: usize = 512;
 /// Maximum number of operations on one key that are combined into one request. Equal to the number of requests that a
 /// connection may start in one turn.
 pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
-/// Maximum reply bytes of the operations combined into one request; the first operation is exempt. Operations that do
-/// not fit are left to the next request.
+/// Maximum total reply bytes when several Redis operations on one key are combined into one request. The first
+/// operation is always included, whatever its size. Operations that do not fit are left to the next request.
 pub const JOINED_REPLY_BYTES_MAX: usize = 32 * 1024;
-/// Maximum total bytes of the values that the operations combined into one request process: a few milliseconds of CPU
-/// time.
+/// Limits the work of a request that combines several Redis operations on one key: the maximum total bytes of values
+/// that they may process. That much takes a few milliseconds of CPU time.
 pub const JOINED_WORK_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 /// How long a Redis client may leave its replies unread before the server starts buffering its input (read-ahead). Such
 /// a client may still be writing a long pipeline.
@@ -92,18 +100,19 @@ pub const READ_AHEAD_AFTER: Duration = Duration::from_millis(50);
 /// Maximum bytes read ahead for one connection. Small enough that one client alone cannot cause memory pressure on the
 /// shard.
 pub const READ_AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Size of one read-ahead chunk in bytes. Under memory pressure only one chunk is read ahead, enough to show that the
-/// client is writing.
+/// Size in bytes of one chunk of input that is read ahead from a Redis client. Under memory pressure only one chunk is
+/// read ahead, which is enough to detect that the client is still writing.
 pub const READ_AHEAD_PIECE_BYTES: usize = 64 * 1024;
 /// How long a client with a full read-ahead buffer may leave its replies unread before the rest of its pipeline is
 /// refused. Shorter than client timeouts.
 pub const PIPELINE_REFUSED_AFTER: Duration = Duration::from_secs(2);
 /// Maximum number of send buffers kept for reuse, so that an idle connection holds none and a busy one allocates none.
 pub const SPARE_BUFFERS_MAX: usize = 32;
-/// Upper bound of the memory for all clients of one shard in bytes, without [`CONNECTION_BYTES_IDLE`].
+/// Upper bound of the memory for all clients of one shard, in bytes. It excludes the fixed cost of each connection,
+/// [`CONNECTION_BYTES_IDLE`].
 pub const CLIENTS_BYTES_MAX: usize =
     BUFFERED_BYTES_MAX + REQUESTS_BYTES_MAX + FRAME_BODY_BYTES_MAX + SPARE_BUFFERS_MAX * KEPT_BYTES_MAX;
-/// Memory of an idle connection in bytes: its entry here, its socket and its task.
+/// The memory that an idle client connection uses, in bytes: its connection state, its socket and its task.
 pub const CONNECTION_BYTES_IDLE: usize = 2 * 1024;
 
 const _: () = assert!(FRAME_BODY_BYTES_MAX <= WRITES_BYTES_MAX);

@@ -1,7 +1,8 @@
 //! Decides how many gets of a connection are decoded and prefetched together.
 //!
-//! A batch ends at the first get that the core has to serve, because its answer may be large. The gets behind it are decoded again. So
-//! batches are large while most gets are answered from memory, and small while most are not.
+//! A batch ends at the first get that cannot be answered from memory, because the answer to that get may be large. The
+//! gets behind it must then be decoded again. To limit this wasted work, batches are large while most gets are answered
+//! from memory, and small otherwise.
 
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
@@ -22,7 +23,7 @@ impl Lookahead {
     }
 
     /// Adapts the batch size after a batch in which `answered` gets were served from memory. `is_cut` is true if the
-    /// batch ended at a get that needed the core.
+    /// batch ended early, at a get that could not be served from memory.
     #[inline]
     pub(super) fn note_batch(&mut self, answered: usize, is_cut: bool) {
         let wanted = if is_cut { 2 * answered } else { self.0 + answered };

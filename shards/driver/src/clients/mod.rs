@@ -78,12 +78,13 @@ pub struct Clients {
     redis: RedisFront,
 }
 
-/// A request that the caller has to answer.
+/// A client's request that the connection layer cannot answer itself, and returns to its caller to carry out.
 #[derive(Debug)]
 pub enum ClientWork {
-    /// A request for the core that owns the key. Answered with [`Clients::answer`].
+    /// A data request, to be passed to the shard that owns the key. Answered with [`Clients::answer`].
     Request(ClientRequest),
-    /// A request for notifications, for the core of this shard. Answered with [`Clients::answer_changes`].
+    /// A request for notifications about changed keys, to be passed to this shard's protocol core. Answered with
+    /// [`Clients::answer_changes`].
     Changes(Box<ChangesRequest>),
     /// A request for the topology. Answered with [`Clients::send_topology`].
     Topology { request_id: u32 },
@@ -114,8 +115,8 @@ pub struct ClientCounters {
 
 /// Methods that open, serve and close a connection, in the order in which they are called.
 impl Clients {
-    /// Creates an empty set of connections. `shard` becomes part of the origin of each request, which routes the answer
-    /// back.
+    /// Creates an empty set of connections for `shard`. Each request is tagged with this shard index, so that its
+    /// answer can be routed back.
     pub fn new(shard: ShardIndex, connections_max: usize) -> Clients {
         Clients { connections: Connections::new(shard, connections_max), redis: RedisFront::default() }
     }
@@ -200,14 +201,14 @@ impl Clients {
         asked
     }
 
-    /// Prefetches the state that [`Clients::answer`] needs for this origin.
+    /// Prefetches into the CPU cache the state that [`Clients::answer`] needs for the request that `origin` identifies.
     #[inline]
     pub fn prefetch_call(&self, origin: Origin) {
         self.connections.calls.prefetch(Destination::from_origin(origin).call);
     }
 
-    /// Prefetches the call state and the found object for an answer from another shard, because the object is in
-    /// another CPU core's cache.
+    /// Prepares for an answer from another shard by prefetching the request's state and the returned object. The object
+    /// needs prefetching because it is in another CPU core's cache.
     #[inline]
     pub fn prefetch_remote_call(&self, origin: Origin, reply: &DataReply) {
         self.prefetch_call(origin);
@@ -318,7 +319,7 @@ impl Clients {
     }
 }
 
-/// Periodic work.
+/// Methods that the caller runs periodically, to release held replies, retry requests and close connections.
 impl Clients {
     /// Releases all held replies for sending. Call it every few milliseconds, so that a slow shard does not delay the
     /// replies of this one.
@@ -332,7 +333,7 @@ impl Clients {
         !self.connections.repeated.is_empty() || self.redis.needs_ticks()
     }
 
-    /// Returns the requests that are due for a retry, to be passed to the cores that own their keys. Call it every few
+    /// Returns the requests that are due for a retry, to be passed to the shards that own their keys. Call it every few
     /// milliseconds.
     pub fn take_repeated(&mut self, now: Instant) -> Vec<ClientRequest> {
         self.redis.tick(&mut self.connections, now);
@@ -386,8 +387,8 @@ impl Clients {
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
     }
 
-    /// Sets the keyspaces that are ready for requests, meaning that all shards of the node know them before a request
-    /// can arrive. Each keyspace gets its own request counters.
+    /// Sets the keyspaces that are ready for requests. The caller must ensure that every shard of the node learns of
+    /// these keyspaces before a request for them reaches it. Each keyspace gets its own request counters.
     pub fn set_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
         self.connections.answers.add_keyspaces(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
         let databases = &mut self.redis.node_facts().databases;
@@ -428,7 +429,7 @@ impl Clients {
         self.connections.all.is_empty()
     }
 
-    /// The number of frames and commands without a reply.
+    /// Returns the number of client frames or Redis commands that still await a reply.
     pub fn calls(&self) -> usize {
         self.connections.calls.len().max(self.redis.unanswered())
     }
@@ -442,7 +443,7 @@ impl Clients {
         &self.connections.counters
     }
 
-    /// Counters of the replies.
+    /// Returns the shard's counters of replies to clients, by keyspace.
     pub fn answers(&self) -> &ReplyCounters {
         &self.connections.answers
     }

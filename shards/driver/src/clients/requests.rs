@@ -1,4 +1,4 @@
-//! Turns decoded commands into requests for the cores, and their answers into replies.
+//! Turns decoded client commands into requests for the shards that own their keys, and the answers into replies.
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
@@ -135,7 +135,7 @@ impl Connections {
         self.request_bytes + bytes <= bytes_max
     }
 
-    /// Makes the request for the core that owns the key.
+    /// Builds the request to send to the shard that owns the key, and counts it as in progress.
     pub(super) fn dispatch(
         &mut self,
         client: Ticket,
@@ -149,7 +149,8 @@ impl Connections {
         Some(ClientRequest { origin, principal, arrived, request })
     }
 
-    /// Counts a request as in progress. Returns the origin that its answer carries.
+    /// Counts a client's request as in progress. Returns the tag (origin) by which its answer is routed back to this
+    /// connection.
     fn count_request(&mut self, client: Ticket, call: Ticket, item: u16) -> Origin {
         if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
             connection.in_flight += 1;

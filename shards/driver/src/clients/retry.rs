@@ -1,4 +1,5 @@
-//! Retries requests of Redis clients while their core is busy, or while other nodes do not know the current epoch yet.
+//! Retries requests of Redis clients while the shard that owns the key is busy, or while other nodes do not know the
+//! current epoch yet.
 //!
 //! A refused request has had no effect. Binary-protocol clients retry it themselves. Redis clients do not expect such
 //! an answer, so they only receive it when the command times out. No later command on the same key can overtake the
@@ -23,7 +24,7 @@ pub(super) struct Repeated {
 }
 
 impl Connections {
-    /// Builds the request for the core that owns the key, and keeps a copy for retries.
+    /// Builds the request to send to the shard that owns the key, and keeps a copy for retries.
     pub(super) fn dispatch_kept(
         &mut self,
         client: Ticket,
@@ -38,8 +39,9 @@ impl Connections {
         Some(ClientWork::Request(request))
     }
 
-    /// Schedules a retry of this item of `call`, in which case the caller discards the answer. Returns false if no copy
-    /// of the request was kept or it would time out.
+    /// Schedules a retry of the refused request at index `item` of `call`. Returns true if it is scheduled, and the
+    /// caller then discards the refusal. Returns false if no copy of the request was kept, or if the retry would come
+    /// after the request's timeout.
     pub(super) fn repeat_later(&mut self, call: Ticket, item: u16, after: Option<Duration>, now: Instant) -> bool {
         let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
             return false;

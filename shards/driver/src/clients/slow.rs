@@ -17,16 +17,17 @@ pub struct SlowRequest {
     pub kind: RequestKind,
     /// The token of the request's first key.
     pub token: Token,
-    /// Total time from reading the request to encoding the reply. The other times of a batch are those of the item that
-    /// was answered last.
+    /// Total time from reading the request to encoding the reply. For a batch request, the breakdown in the other
+    /// fields describes the item that was answered last.
     pub took: Duration,
-    /// Time spent waiting for the owning core, for other writers of the key, or for the stored object.
+    /// Time before the request began to execute. It was waiting for the shard that owns the key, for other writers of
+    /// the key, or for the stored object to be loaded.
     pub queue: Duration,
     /// Time spent waiting for this node's disk: the log for a write, the store for a read.
     pub disk: Duration,
     /// Time spent waiting for other replicas after the local disk was done.
     pub replicas: Duration,
-    /// Time spent waiting for the core that owns the connection.
+    /// Time that the finished answer waited for the shard that owns the client's connection.
     pub reply: Duration,
 }
 

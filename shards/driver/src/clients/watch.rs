@@ -1,8 +1,9 @@
-//! Passes `CHANGES` requests to the core of their connection's shard, and encodes the replies.
+//! Passes `CHANGES` requests (waits for key notifications) to the protocol core of their connection's shard, and
+//! encodes the replies.
 //!
-//! Such a request is a long poll that waits for seconds, so it is not tracked as a call: it is excluded from latency
-//! metrics and from the request memory limit. The core bounds its memory instead. It only counts towards its
-//! connection's requests in flight.
+//! Such a request is a long poll that waits for seconds, so it is not tracked like other requests. It is excluded from
+//! latency metrics and from the request memory limit, and the protocol core bounds its memory instead. It only counts
+//! towards its connection's requests in flight.
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::{Origin, Ticket};

@@ -1,4 +1,5 @@
-//! Read-modify-write Redis commands on a register, as edits that the core applies.
+//! Expresses read-modify-write Redis commands as edits: functions that the protocol core applies to the current content
+//! of a register (a linearizable key).
 
 use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
@@ -15,7 +16,7 @@ pub(super) const MADE: &[u8] = b"made";
 const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: it exceeds the limits for one key (8 \
     MiB of replies, 1 GiB of values processed)";
 
-/// A command on a register.
+/// One Redis command, as an edit to apply to a register (a linearizable key).
 #[derive(Debug)]
 pub(super) struct KeyEdit {
     pub(super) command: KeyCommand,
@@ -23,7 +24,8 @@ pub(super) struct KeyEdit {
     pub(super) protocol: Protocol,
 }
 
-/// Several commands of one connection on a register, combined into one edit. The answer is that of [`apply_joined`].
+/// Several Redis commands of one connection on the same register, combined into one atomic edit. The edit's answer is
+/// the commands' replies, as encoded by [`apply_joined`].
 #[derive(Debug)]
 pub(super) struct JoinedEdit {
     pub(super) commands: Vec<KeyCommand>,
@@ -179,8 +181,9 @@ pub(super) fn split_replies(mut replies: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Extracts the key's version for `WATCH` from the answer to a get. The version is the dot (time and writer) of the
-/// value; for a key without a value, it is the register's write trace followed by 0.
+/// Extracts the key's version for `WATCH` from the answer to a get. For a key with a value, the version is that value's
+/// timestamp and writer. For a key without a value, it is `[trace, 0]`, where `trace` is a number that changes with
+/// each write to the register.
 pub(super) fn version_in(answer: &DataReply) -> [u64; 2] {
     match answer {
         DataReply::Found { object, .. } => [object.newest().hlc.0, object.newest().actor.to_u64()],
@@ -213,9 +216,10 @@ fn state_of(held: &Held) -> KeyState {
     KeyState { value: held.value.clone(), expires_at: held.expires_at.map(Hlc::millis) }
 }
 
-/// Converts a key's Redis state to register content. An unchanged value keeps its buffer, which is how the core
-/// recognises it as unchanged. A new value is copied, because the core keeps it for a long time and it would otherwise
-/// pin the connection's receive buffer.
+/// Converts a key's Redis state to the content to store in its register.
+///
+/// An unchanged value keeps its buffer, because the protocol core recognises an unchanged value by its buffer. A new
+/// value is copied. It stays in memory for a long time, and would otherwise pin the connection's receive buffer.
 fn held_of(state: KeyState, is_written: bool, before: Held) -> Held {
     let is_same = |value: &Bytes| {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))

@@ -33,14 +33,14 @@ pub(super) struct Flush {
     flushed: Flushed,
     /// The remaining keyspaces; the first is being emptied.
     keyspaces: Vec<(Bytes, ConflictPolicy)>,
-    /// The cursor of the current page.
+    /// The key listing cursor at which the page of keys currently being flushed starts.
     cursor: KeyCursor,
-    /// The cursor of the next page.
+    /// The key listing cursor at which the next page of keys to flush starts.
     next: KeyCursor,
     /// The number of keys being deleted; 0 while a page is being listed.
     deleting: u64,
     deleted: u64,
-    /// The deadline for starting another page.
+    /// The time after which the flush starts no further page of keys.
     until: Instant,
 }
 

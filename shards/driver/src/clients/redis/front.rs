@@ -43,7 +43,7 @@ pub(super) struct SharedState {
     detached: Vec<Ticket>,
     /// Connections of disconnected clients that have been woken and can continue their commands.
     woken: VecDeque<Ticket>,
-    /// Counts the commands, so that each gets different random numbers.
+    /// A counter of Redis commands, used to give each command different random numbers.
     pub(super) draws: u64,
     /// Reusable buffer for the session's reply to the current command.
     pub(super) reply: Vec<u8>,
@@ -159,7 +159,8 @@ impl RedisFront {
         &mut self.shared.node
     }
 
-    /// The number of started commands without a reply. The rest of a transaction counts as one.
+    /// Returns the number of Redis commands that have started but have no reply yet. The remaining commands of a
+    /// running transaction count as one.
     pub(in crate::clients) fn unanswered(&self) -> usize {
         self.states
             .iter()
@@ -216,7 +217,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Publishes the current `Demand` of the Redis state to the connection, for scheduling and backpressure.
+    /// Copies a summary of the Redis state (its `Demand`) into the generic connection, where scheduling and
+    /// backpressure read it.
     fn publish(&mut self) {
         let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
         let current = self.state.demand(connection);

@@ -1,7 +1,8 @@
 //! Input buffering for a Redis client, including pipelines that exceed all buffers.
 //!
 //! Many clients write a whole pipeline before they read a reply. If the node waited for them to read, both sides would
-//! deadlock.
+//! deadlock. So while replies stay unread, the node reads further input ahead into a backlog. If the backlog is full
+//! and the replies still stay unread, the node refuses the rest of the pipeline.
 //!
 //! ```text
 //! flowing ──replies stay unread──► reading ahead ──the backlog is full, and they stay unread──► refused ──all is answered──► closed

@@ -30,7 +30,7 @@ use crate::clients::calls::{Call, CallAnswers, Finished, RequestKind};
 use crate::clients::limits::{JOINED_OPERATIONS_MAX, JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX};
 use crate::clients::{ClientWork, busy};
 
-/// The numbers of reads and writes that an answer has completed.
+/// The number of Redis reads and the number of Redis writes that were completed by the answer to one combined request.
 #[derive(Clone, Copy, Debug, Default)]
 struct Ended {
     reads: u32,
@@ -146,7 +146,8 @@ fn write_of(key: ObjectKey, state: KeyState, now: u64) -> DataRequest {
 }
 
 impl KeyAction {
-    /// True if `later` can be combined into a request that starts with this action.
+    /// True if the operation `later` on the same key can be combined into one request with this operation, which comes
+    /// first.
     fn is_joined_by(&self, later: &KeyAction) -> bool {
         use KeyAction::{Delete, Edit, Overwrite, Read, Transaction, Watch};
         let takes_any_copy = |action: &KeyAction| matches!(action, Read { takes_any_copy: true, .. });

@@ -23,7 +23,8 @@ use crate::clients::limits::{KEY_ARENA_BYTES, TURN_REQUESTS_MAX};
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sequence {
     number: u32,
-    /// True if a command of the sequence has failed or has an unknown outcome, so that the later ones are refused.
+    /// True if a command of this multi-key transaction or `MSET` has failed or has an unknown outcome. Its remaining
+    /// commands are then refused.
     has_failed: bool,
 }
 
@@ -41,11 +42,11 @@ struct Binding {
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
     binding: Binding,
-    /// The reply address of the next key.
+    /// The slot in the connection's reply queue that receives the reply for the command's next key.
     address: ReplyAddress,
     items: IntoIter<(Bytes, KeyCommand)>,
-    /// True if each key's operation must take effect before the next. Otherwise only the first waits for the earlier
-    /// commands of its sequence.
+    /// True if the operation on each key of the command must take effect before the operation on the next key. If
+    /// false, only the first key's operation waits for the earlier commands of the same transaction.
     is_ordered: bool,
     bytes: usize,
 }
@@ -55,7 +56,7 @@ impl Sequence {
         *self = Sequence { number: self.number.wrapping_add(1), has_failed: false };
     }
 
-    /// Marks the sequence as failed if it has this `number`.
+    /// Marks this sequence of commands (a multi-key transaction or `MSET`) as failed, if `number` identifies it.
     pub(super) fn fail(&mut self, number: u32) {
         self.has_failed |= self.number == number;
     }
@@ -118,8 +119,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Builds the object key of a `SET` without an allocation of its own. The key keeps a small shared buffer alive,
-    /// which adds little to the receive buffer that the value keeps alive.
+    /// Builds the object key of a `SET` in a small shared buffer, which avoids one allocation per key. The key keeps
+    /// that buffer alive. This costs little extra memory, because the value already keeps the receive buffer alive.
     fn key_of_set(&mut self, keyspace: &str, key: &[u8]) -> ObjectKey {
         let arena = &mut self.shared.keys;
         if arena.capacity() < size_of::<u16>() + keyspace.len() + key.len() {

@@ -24,8 +24,8 @@ pub(super) enum Resolved<'a> {
     Keyspace(Option<&'a Keyspace>),
     /// The command is answered with an error.
     Refused,
-    /// The keyspace is not available yet, so the command waits. On the first lookup, holds the keyspace that the caller
-    /// must create.
+    /// The keyspace is not available yet, so the command waits. On the command's first lookup, the variant holds the
+    /// definition of the keyspace that the caller must create.
     Missing(Option<Box<Keyspace>>),
 }
 

@@ -1,5 +1,8 @@
 //! Lanes: the per-key operation queues of one Redis connection. Only the front of each queue is in progress.
 //!
+//! A lane is *ready* while its operations wait to be sent, *sent* while its request is in progress, and *occupied*
+//! while a script runs on its key. The arrows name the methods that change the state.
+//!
 //! ```text
 //! (none) ──push──► ready ──next_ready, mark_sent──► sent ──take, restore──► ready, or (none) if it is empty
 //!    ╰──occupy──► occupied by a script ──take, restore──╯
@@ -36,7 +39,7 @@ pub(super) enum KeyAction {
         command: KeyCommand,
         takes_any_copy: bool,
     },
-    /// Reads the version for `WATCH`.
+    /// Reads the key's current version for the Redis command `WATCH`.
     Watch,
     /// Changes a register.
     Edit {
@@ -47,8 +50,8 @@ pub(super) enum KeyAction {
     Transaction(Arc<TransactionEdit>),
     /// A plain `SET` in a last-write-wins keyspace.
     Overwrite(KeyCommand),
-    /// A `DEL` in a last-write-wins keyspace. Its reply needs a read before the write; `existed` is `None` until that
-    /// read is done.
+    /// A `DEL` in a last-write-wins keyspace. The reply must say whether the key existed, so the key is read before it
+    /// is deleted. `existed` is `None` until that read is done.
     Delete {
         existed: Option<bool>,
     },
@@ -62,8 +65,8 @@ pub(super) struct Lane {
     pub(super) sent: Option<Sent>,
     /// Total bytes of the operations in this queue.
     bytes: usize,
-    /// This queue's contribution to the operation and byte totals of [`Lanes`], saved while it is temporarily removed
-    /// from the map.
+    /// The number of operations and bytes that this queue contributes to the totals in [`Lanes`]. Saved while the queue
+    /// is temporarily taken out of that collection.
     counted: (usize, usize),
 }
 
@@ -75,10 +78,11 @@ pub(super) struct Sent {
     pub(super) bytes: usize,
     /// When the request began, in milliseconds of Unix time.
     pub(super) begun: u64,
-    /// The replies to send if the write succeeds. Only used for several operations in a last-write-wins keyspace.
+    /// The encoded Redis replies to send if this request's write succeeds. Only used if the request combines several
+    /// operations in a last-write-wins keyspace.
     pub(super) replies: Vec<u8>,
-    /// The reply address of a single plain `SET`, which has left the lane. Freeing its memory when it is sent, and not
-    /// after the log is synced, avoids cache misses.
+    /// If the request is a single plain `SET`, the slot for its reply. Such an operation is removed from its per-key
+    /// queue as soon as it is sent. Freeing its memory then, and not after the log sync, avoids cache misses.
     pub(super) lone_set: Option<ReplyAddress>,
 }
 
@@ -130,7 +134,7 @@ impl Lanes {
         self.lanes.is_empty()
     }
 
-    /// The number of operations.
+    /// Returns the total number of operations in all per-key queues of the connection.
     pub(super) fn len(&self) -> usize {
         self.operations
     }

@@ -1,5 +1,8 @@
 //! `SCAN`, `KEYS` and `DBSIZE`: lists keys page by page, merging each page from the results of all shards of this node.
 //!
+//! `SCAN` with `TYPE` also reads the listed keys to find their types. Keys whose values did not fit into the batch
+//! reply are read again.
+//!
 //! ```text
 //!   ╭─the next page─╮
 //!   ▼               │
@@ -28,9 +31,9 @@ use super::tasks::{FollowUp, TaskKind, TaskProgress};
 use super::texts::error_of;
 use crate::clients::limits::{REDIS_LIST_KEYS_MAX, REDIS_LIST_WITHIN};
 
-/// `SCAN` cursors are multiples of this step. They then have at most 15 significant digits and 53 significant bits, so
-/// a client that stores one as a float sends it back unchanged, however it prints it. Any 63-bit cursor is still a
-/// valid position.
+/// The `SCAN` cursors given to clients are multiples of this step, so that they survive conversion to a floating-point
+/// number. Such a multiple has at most 15 significant digits and 53 significant bits, so a client sends it back
+/// unchanged however it prints the float. Any other 63-bit cursor is still accepted as a position in the ring.
 const CURSOR_STEP: u64 = 640_000;
 
 /// The state of a running `SCAN`, `KEYS` or `DBSIZE`.
@@ -45,7 +48,7 @@ pub(super) struct Listing {
     count: u64,
     /// The number of keys on the pages listed so far.
     seen: usize,
-    /// The deadline for starting another page.
+    /// The time after which the key listing starts no further page.
     until: Instant,
     /// The listing started at the beginning of the ring, or has wrapped around to it.
     has_turned: bool,
@@ -169,8 +172,8 @@ impl Listing {
         }
     }
 
-    /// Filters the unchecked keys by the type of their values, and appends the reply if none is left. Fails with the
-    /// answer for a key that could not be read.
+    /// Applies the `TYPE` filter of `SCAN` to the keys whose values were just read (`answers`). Appends the reply once
+    /// all keys of the page are checked. If a key could not be read, returns that answer as the error.
     fn take_types(&mut self, answers: &[&DataReply], reply: &mut Reply<'_>) -> Result<(), DataReply> {
         for (key, answer) in core::mem::take(&mut self.unchecked).into_iter().zip(answers) {
             match answer {

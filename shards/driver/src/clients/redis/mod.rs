@@ -85,10 +85,10 @@ struct RedisConnection {
     replies: ReplyQueue,
     /// True if no further command is parsed until all earlier ones are answered.
     is_exclusive: bool,
-    /// The command number of a pending `EXEC` and the session state before it, which is restored if the transaction is
-    /// not applied.
+    /// The state needed to undo a pending `EXEC`: its command number, and the Redis session as it was before. That
+    /// session is restored if the transaction is not applied.
     rollback: Option<(u32, Box<Session>)>,
-    /// The epoch in which the watched key was read.
+    /// The topology epoch in which the Redis command `WATCH` read its key.
     watch_epoch: u64,
     /// The deadline until which the held command waits for its keyspace to exist.
     keyspace_until: Option<Instant>,
@@ -156,7 +156,8 @@ impl RedisConnection {
         !self.replies.is_empty() || self.held.is_some() || self.transaction.is_some()
     }
 
-    /// True if the limits and the earlier commands let another command begin.
+    /// True if the Redis connection may start another command: it is within its limits, and need not wait for the
+    /// replies to earlier commands.
     fn may_begin(&self) -> bool {
         let is_behind_replies = self.is_exclusive || CONNECTION_BYTES_MAX <= self.replies.bytes();
         self.lanes.has_space() && self.room_until.is_none() && (self.replies.is_empty() || !is_behind_replies)

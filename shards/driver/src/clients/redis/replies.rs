@@ -13,7 +13,7 @@ use super::texts::{REPLY_TOO_LONG, append_error};
 /// Reorder buffer for replies, with one slot for each command whose reply is not sent yet.
 #[derive(Debug, Default)]
 pub(super) struct ReplyQueue {
-    /// The number of the oldest command in the queue.
+    /// The sequence number, on its connection, of the oldest command in the reply queue.
     first: u32,
     slots: VecDeque<Slot>,
     /// Bytes buffered in the queue: replies that wait for earlier ones, and the parts of incomplete multi-key replies.
@@ -214,7 +214,7 @@ pub(super) fn append_read(command: &KeyCommand, answer: &DataReply, now: u64, re
     command.apply(&moment, &mut state, reply);
 }
 
-/// Appends the string in an object without copying it first.
+/// Appends the string value stored in `object` to the Redis reply, without an intermediate copy.
 fn append_text(object: &EncodedObject, reply: &mut Reply<'_>) {
     match object.siblings().filter_map(|sibling| sibling.kind.value()).last().map(rondo_redis::text_of) {
         Some(Some(text)) => reply.bulk(text),

@@ -1,6 +1,11 @@
 //! `EVAL` and related commands. A script runs on a separate thread against the value of its key, and its change is
 //! applied only if the key still has that value.
 //!
+//! A script first waits for its turn on the key. It then runs on the value from a get, or on the previous script's
+//! result. Its change is written with a compare-and-set ("edit" in the diagram), and the script queues again if that
+//! fails. If a script ran on the previous script's result and changed nothing, a get must confirm that value before the
+//! reply is sent.
+//!
 //! ```text
 //! EVAL ─► turn ─► get ─► interpreter ─┬─► edit ─┬─► made: reply
 //!          ▲       │         ▲        │         │
@@ -76,7 +81,7 @@ pub(super) struct RunningScript {
     /// The key content on which the script ran without making a change. The reply is withheld until a read confirms
     /// that the key really holds this content.
     unconfirmed: Option<KeyState>,
-    /// The reply of the last run.
+    /// The encoded reply from the most recent run of the script.
     reply: Vec<u8>,
 }
 

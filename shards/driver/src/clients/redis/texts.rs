@@ -10,8 +10,8 @@ pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any pas
 /// unknown outcome.
 pub(super) const SEQUENCE_FAILED: &str = "TRYAGAIN not executed, because an earlier command of the transaction failed";
 
-/// The error for a read that was combined with a write whose outcome is unknown. Retrying the read could expose the
-/// writes of later commands.
+/// The error for a read that was combined into one request with a write whose outcome is unknown. The read is not
+/// retried, because it could then see the writes of later commands.
 pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN too few replicas have answered in time";
 
 pub(super) const NO_RIGHT_FOR_SCRIPTS: &str =

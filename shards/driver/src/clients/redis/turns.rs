@@ -1,5 +1,8 @@
 //! Serialises this shard's scripts on each key, so that each script runs on the result of the previous one.
 //!
+//! A script waits until it has the *turn*, the right to run next on its key. It passes the turn on as soon as it has
+//! sent its edit (a compare-and-set of the key), without waiting for the answer.
+//!
 //! ```text
 //!              ╭────────── the key holds another value ─────────╮
 //!              ▼                                                │
@@ -36,14 +39,16 @@ struct KeyTurns {
     /// The waiting scripts, oldest first.
     waiting: VecDeque<WaitingScript>,
     is_taken: bool,
-    /// True if the last script has changed nothing, so that the waiting scripts run concurrently.
+    /// True if the last script on this key did not change it. The scripts that wait for the key may then run
+    /// concurrently.
     is_read: bool,
-    /// The number of edits sent and not yet answered.
+    /// The number of scripts' writes to this key that are sent but not yet answered.
     changing: usize,
-    /// The content of the key after the pending edits; `None` if the key has to be read. The bytes are charged to the
-    /// edit.
+    /// The content that the key will have once the scripts' pending writes are applied. `None` means that the next
+    /// script has to read the key. This memory is accounted for as part of the pending write.
     result: Option<KeyState>,
-    /// Identifies the current chain of edits that build on each other; incremented when one fails.
+    /// Identifies the current chain of script writes to this key, in which each write builds on the result of the
+    /// previous one. Incremented when a write fails.
     series: u32,
 }
 
@@ -92,8 +97,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Dequeues the longest-waiting script of a key that has become free, with its permission to run. Its state is
-    /// [`ScriptPlace::Alone`] if it may run concurrently with other scripts.
+    /// Returns the next script that may run, with its permission to do so: the longest-waiting script on a key that is
+    /// no longer in use. The permission holds [`ScriptPlace::Alone`] if the script may run concurrently with others.
     pub(super) fn next(&mut self) -> Option<(WaitingScript, ScriptTurn)> {
         while let Some(key) = self.free.pop() {
             if let Some(turns) = self.keys.get_mut(&key)
