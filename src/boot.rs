@@ -3,8 +3,11 @@
 //! settings ──► log ──► admin answers "starting" ──► pre-flight ──► shards recover ──► ready
 //! ──signal──► not ready ──► drain ──► shards end ──► process ends
 //!
-//! Each arrow is one step here; other modules implement the steps. The admin port opens first, so that probes see a
-//! live node during recovery.
+//! A node loads its settings, starts logging, opens the admin port, runs its startup checks and recovers its shards. On
+//! a signal it reports "not ready", finishes the requests in flight, stops the shards and exits.
+//!
+//! This module orders the steps; other modules implement them. The admin port opens early, so that probes see a live
+//! node during recovery.
 
 use std::fmt::Display;
 use std::io::Write;

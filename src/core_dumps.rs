@@ -3,11 +3,11 @@
 use rondo_storage::Keyring;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
-/// Disables core dumps of this process if it has cluster keys.
+/// Disables core dumps of this process if it holds encryption keys.
 ///
-/// Besides setting the core size limit to 0, it excludes all memory through `coredump_filter`, because a program that
-/// receives dumps through a pipe may ignore the limit. `PR_SET_DUMPABLE` would cover both cases, but would also hide
-/// `/proc/self/io` from the metrics.
+/// It sets the core size limit to 0. It also excludes all memory through `coredump_filter`, because a program that
+/// receives dumps through a pipe may ignore the limit. `PR_SET_DUMPABLE` alone would prevent both kinds of dump, but
+/// would also hide `/proc/self/io` from the metrics.
 pub(crate) fn forbid_with(keyring: &Keyring) {
     if !keyring.encrypts() {
         return;

@@ -33,10 +33,10 @@ pub(crate) struct KeyReport {
 
 /// A member's most recent answer to the query for its key fingerprints.
 struct MemberAnswer {
-    /// How often the links to the member had reconnected when it answered. A different count means that the answer may
-    /// be stale.
+    /// The reconnect count of the links to the member at the time of its answer. If the count has changed since, the
+    /// member may have restarted with other encryption keys.
     reconnects: u64,
-    /// The member's report, or `None` if its version does not support the query.
+    /// The member's report on its encryption keys, or `None` if the member runs a version that cannot send one.
     report: Option<KeyReport>,
 }
 
@@ -44,7 +44,7 @@ struct MemberAnswer {
 type Named<'a> = (&'a str, &'a KeyReport);
 
 impl KeyWatch {
-    /// Starts a thread that compares the keys periodically until the node has stopped.
+    /// Starts a thread that periodically compares the members' encryption keys, until the node has stopped.
     pub(crate) fn start(self: Arc<KeyWatch>, lifecycle: Arc<Lifecycle>) -> io::Result<()> {
         let watch = move || {
             let mut answers = BTreeMap::new();
@@ -88,7 +88,8 @@ impl KeyReport {
     }
 }
 
-/// Queries the members whose answers may be stale. An unreachable member keeps its last answer.
+/// Asks members for their encryption key fingerprints if their cached answers may be stale. For an unreachable member,
+/// the last answer is kept.
 fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, lifecycle: &Lifecycle) {
     answers.retain(|node, _| status.peers.iter().any(|peer| peer.node == *node));
     let links = || status.shards.iter().flat_map(|shard| &shard.links);
@@ -111,8 +112,10 @@ fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, li
     }
 }
 
-/// True if this node is on the minority side of a key mismatch: it shares no key with some member whose group is at
-/// least as large as its own. A member's group consists of all members that share a key with it.
+/// True if this node's encryption keys differ from those of other members, and this node is not in the majority.
+///
+/// Precisely: some member shares no key with this node, and that member's group is at least as large as this node's
+/// group. A node's group consists of all members that share a key with it.
 fn is_apart(own: &KeyReport, members: &[Named<'_>]) -> bool {
     let group_of = |report: &KeyReport| members.iter().filter(|(_, other)| report.shares_key_with(other)).count();
     let is_larger_stranger = |(_, other): &Named<'_>| !own.shares_key_with(other) && group_of(own) <= group_of(other);

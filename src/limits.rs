@@ -34,11 +34,11 @@ pub(crate) const FAILURE_GRACE: Duration = Duration::from_millis(500);
 /// or one second at the level `trace`.
 pub(crate) const LOG_BYTES_WAITING_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const LOG_LINES_WAITING_MAX: usize = 32 * 1024;
-/// Log lines per write call.
+/// Maximum number of log lines that are written with one system call.
 pub(crate) const LOG_LINES_AT_ONCE: usize = 64;
 /// How long an exiting process waits for its last log lines to be written.
 pub(crate) const LOG_TAKEN_WITHIN: Duration = Duration::from_secs(1);
-/// Time between two checks by the supervisor.
+/// How often the supervisor thread checks that the shards are responsive.
 pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Listen backlog of an HTTP port: connections that the kernel queues while the port's thread is busy.
@@ -52,11 +52,12 @@ pub(crate) const STORED_ACCESS_AGE_MAX: Duration = Duration::from_secs(1);
 /// Maximum characters of an admin command in the audit log.
 pub(crate) const AUDIT_ORDER_CHARACTERS_MAX: usize = 1024;
 
-/// Timeout for receiving an admin request's headers, counted from the accept or the previous response. The same timeout
-/// applies again to its body, which usually arrives with the headers.
+/// Timeout for receiving the headers of an admin request, counted from the start of the connection or from its previous
+/// response. The body, which usually arrives with the headers, gets a second timeout of the same length.
 pub(crate) const ADMIN_REQUEST_WITHIN: Duration = Duration::from_secs(5);
-/// Connection limits of the admin port. The maximum includes idle connections, and is ample for scrapers, probes and
-/// operators. The accept rate per second is the same as on the other ports.
+/// Connection limits of the admin port. `room` is the maximum number of connections, including idle ones; it is ample
+/// for scrapers, probes and operators. `rate` is the maximum number of new connections per second, as on the other
+/// ports.
 pub(crate) const ADMIN_PENDING: PendingLimits = PendingLimits { room: 256, stay: ADMIN_REQUEST_WITHIN, rate: 2000 };
 /// Longest head of a request to the admin port, in bytes: browsers send some kilobytes.
 pub(crate) const ADMIN_HEAD_BYTES_MAX: usize = 32 * 1024;
@@ -77,8 +78,9 @@ pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Maximum number of users for which the REST port keeps a client connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
-/// Connection limits of the REST port. The maximum includes idle connections; each carries one request at a time with
-/// HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. The accept rate per second is the same as on the other ports.
+/// Connection limits of the REST port. `room` is the maximum number of connections, including idle ones. Each carries
+/// one request at a time with HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. `rate` is the maximum number of
+/// new connections per second, as on the other ports.
 pub(crate) const REST_PENDING: PendingLimits = PendingLimits { room: 1024, stay: REST_IDLE_MAX, rate: 2000 };
 /// Maximum size of a REST request's line and headers, in bytes. It fits the longest key fully percent-encoded, a causal
 /// context, and the headers that browsers send.
@@ -88,20 +90,21 @@ pub(crate) const REST_HEAD_BYTES_MAX: usize = 20 * 1024;
 pub(crate) const REST_CONTEXT_HEADER_BYTES_MAX: usize = 4 * 1024;
 /// Timeout for the body of a REST request, from the end of its head: allows 1 MiB over a slow link.
 pub(crate) const REST_BODY_WITHIN: Duration = Duration::from_secs(30);
-/// A client that has been sending its body or reading its response for this long is evicted if others need the
-/// capacity.
+/// An HTTP client counts as slow once it has been sending its body or reading its response for this long. Slow clients
+/// are disconnected if other requests need their memory.
 pub(crate) const REST_SLOW_AFTER: Duration = Duration::from_secs(1);
 /// Maximum bytes that are still read from a client whose request was refused, so that it receives the error response.
 pub(crate) const REST_LEFTOVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Time limit for reading the rest of a refused request; see [`REST_LEFTOVER_BYTES_MAX`].
 pub(crate) const REST_LEFTOVER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Attempts of a conditional write while other clients change its register concurrently.
+/// Maximum number of attempts for a conditional REST write that keeps conflicting with concurrent changes to the same
+/// key.
 pub(crate) const REST_CONDITION_ATTEMPTS_MAX: usize = 16;
 
 /// Maximum size of a gRPC message, in bytes: the same as for a REST batch.
 pub(crate) const GRPC_MESSAGE_BYTES_MAX: usize = REST_BATCH_BYTES_MAX;
-/// Longest message for the health service or for reflection, in bytes: they carry one name.
+/// Maximum size of a request to the gRPC health or reflection service, in bytes. Such a request carries only one name.
 pub(crate) const GRPC_NAME_MESSAGE_BYTES_MAX: usize = 1000;
 /// Memory for the requests of one reflection call, in bytes: a few hundred requests.
 pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
@@ -109,14 +112,15 @@ pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
 pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
 /// Time between two status checks for watchers of the health service.
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
-/// Concurrent requests on one HTTP/2 connection.
+/// Maximum number of concurrent requests on one HTTP/2 connection.
 pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
-/// Maximum number of cancelled HTTP/2 requests that may arrive together before the connection is treated as an attack.
-/// This many fit into the bytes that a connection reads in one poll.
+/// Maximum number of HTTP/2 requests that a client may cancel before the server has accepted them. Beyond this, the
+/// connection is treated as an attack. The limit allows for as many requests as one poll of the connection can read.
 pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
 /// Bytes of a response that an HTTP/2 stream buffers before it requests the next piece.
 pub(crate) const HTTP2_SEND_BYTES: usize = 64 * 1024;
-/// The HTTP/2 window of the admin port, in bytes: its bodies are small, and may stay unread.
+/// The HTTP/2 flow-control window of the admin port, in bytes. It is small, because admin request bodies are small and
+/// may stay buffered without being read.
 pub(crate) const ADMIN_WINDOW_BYTES: u32 = 64 * 1024;
 /// The HTTP/2 flow-control window for REST and gRPC, in bytes. It lets the largest value through without an extra round
 /// trip, and allows 40 MiB/s per connection at 50 ms of latency. It costs no memory, because this port reads or drops
@@ -135,22 +139,22 @@ pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
 pub(crate) const API_REQUESTS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory budget for the bodies and responses of REST and gRPC requests, in bytes.
 pub(crate) const API_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Reserve memory that one request at a time may use beyond the shared budget, in bytes. It fits
-/// [`REST_BATCH_ANSWER_BYTES`] plus the largest object.
+/// Size of the fallback memory pool, in bytes, that one HTTP request at a time may use when the shared budget is
+/// exhausted. It fits [`REST_BATCH_ANSWER_BYTES`] plus the largest object.
 pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX
     - API_REQUESTS_BYTES_MAX
     - API_VALUES_BYTES_MAX
     - API_FOLLOWERS_BYTES_MAX
     - API_WATCH_VALUES_BYTES_MAX;
-/// Memory budget for open watches and feeds over REST and gRPC, in bytes. It allows 650 single-key watches, which leave
-/// half of [`API_REQUESTS_BYTES_MAX`] to other requests.
+/// Memory budget for open watches and change feeds over REST and gRPC, in bytes. It allows 650 single-key watches. Each
+/// watch is also an open request, and that many use half of [`API_REQUESTS_BYTES_MAX`].
 pub(crate) const API_FOLLOWERS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory budget for values that watches and feeds have read but not yet sent, in bytes. It must fit the largest
 /// object.
 pub(crate) const API_WATCH_VALUES_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Memory budgeted for one watch excluding its keys, in bytes: its own state, and the tasks of its requests.
 pub(crate) const API_WATCH_BYTES: usize = 24 * 1024;
-/// Memory of each key of a watch in addition to its length, in bytes.
+/// Memory budgeted for each key of a watch, in bytes, in addition to the length of the key itself.
 pub(crate) const API_WATCH_KEY_BYTES: usize = 1024;
 /// Base memory budgeted for one change feed, in bytes. Each shard in the cluster adds `API_FEED_SHARD_BYTES`.
 pub(crate) const API_FEED_BYTES: usize = 256 * 1024;
@@ -164,20 +168,22 @@ pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
 pub(crate) const GRPC_WATCH_BYTES_MAX: usize = 272 * 1024;
 /// Memory budgeted for each request in addition to its headers, in bytes: its task, a small body and a small response.
 pub(crate) const API_REQUEST_BYTES: usize = 9 * 1024;
-/// The part of `API_REQUEST_BYTES` reserved for the body, so that probes and small requests do not depend on the memory
-/// budget for values.
+/// The bytes of each request's fixed memory allowance (`API_REQUEST_BYTES`) that are set aside for its body. Probes and
+/// small requests thus work even when the memory budget for values is exhausted.
 pub(crate) const API_SMALL_BODY_BYTES: usize = 1024;
-/// Memory of one header besides its name and value, in bytes.
+/// Memory budgeted for each HTTP request header, in bytes, in addition to its name and value.
 pub(crate) const API_HEADER_BYTES: usize = 128;
-/// Memory of one operation of a batch, in bytes: its decoded form, and a result without a value.
+/// Memory budgeted for each operation of an HTTP batch request, in bytes. It covers the decoded operation and its
+/// result, excluding any value.
 pub(crate) const API_OPERATION_BYTES: usize = 2 * 1024;
-/// Memory of a write in progress, in bytes: the longest key, and the longest context as text.
+/// Memory budgeted for each HTTP write in progress, in bytes. It covers the longest key, and the longest causal context
+/// in text form.
 pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
 /// Maximum length of the detail text in an error response, in bytes. The text can quote the request.
 pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
 /// Small results of a batch are coalesced into response chunks of up to this many bytes.
 pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
-/// How often the first request in the queue for memory checks whether enough has become free.
+/// When HTTP requests are queued for memory, how often the first one checks whether enough has become free.
 pub(crate) const API_SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a request waits for memory to be released after other connections were evicted to make space for it.
 pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
@@ -186,20 +192,22 @@ pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) const REST_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum number of operations in a REST batch.
 pub(crate) const REST_BATCH_OPERATIONS_MAX: usize = 1024;
-/// Maximum concurrent reads of a REST batch. Their results can push the response beyond `REST_BATCH_ANSWER_BYTES`.
+/// Maximum number of concurrent reads within one REST batch. Reads that are already running can make the response
+/// larger than `REST_BATCH_ANSWER_BYTES`.
 pub(crate) const REST_BATCH_READS_AT_ONCE: usize = 16;
-/// Size of the response to a REST batch, in bytes, at which no further reads are started.
+/// Once the response to a REST batch has reached this size in bytes, the batch starts no further reads.
 pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
 
 /// Maximum number of nodes that `rondo dev` starts. Their ports are 10 apart, and they all run on one machine.
 pub(crate) const DEV_NODES_MAX: u16 = 16;
 /// How long `rondo dev` waits until all nodes are ready.
 pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long `rondo dev` waits for nodes to stop: their drain limit plus a margin.
+/// How long `rondo dev` waits for its nodes to stop. It is their timeout for draining requests, plus a margin.
 pub(crate) const DEV_STOP_WITHIN: Duration = Duration::from_secs(30);
 /// Longest answer read from an admin port, in bytes.
 pub(crate) const HTTP_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Connect timeout for each address of a host name, when searching for the one with a listener.
+/// Connect timeout for each IP address of a host name, while the command line tries them in turn to find one that
+/// accepts connections.
 pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
 /// How long the command line waits for an admin port.
 pub(crate) const HTTP_WITHIN: Duration = Duration::from_secs(5);
@@ -214,33 +222,36 @@ pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;
 
 /// Longest command to the admin port, in bytes: a few paths and names.
 pub(crate) const ORDER_BYTES_MAX: usize = 16 * 1024;
-/// Jobs that a node remembers, including running ones.
+/// Maximum number of jobs (backups, scrubs and others) that a node keeps in its job list, including running ones.
 pub(crate) const JOBS_REMEMBERED: usize = 32;
-/// Maximum attempts of a backup to snapshot the stores while the topology keeps changing. Each attempt is quick.
+/// Maximum number of times that a backup tries to snapshot the shards' stores. It tries again if the cluster topology
+/// changed during an attempt. Each attempt is quick.
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
-/// Maximum rounds of a cluster backup. Each further round repeats the backup on members whose backup is from an older
-/// topology epoch.
+/// Maximum number of rounds in a cluster backup. If the topology changes during a round, the next round backs up again
+/// those members whose backup predates the change.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
-/// A cluster backup gives up on a member whose backup reports no progress for this long. The limit must allow for
-/// verifying a parent backup, which reports no progress.
+/// A cluster backup gives up on a member whose backup reports no progress for this long. It must exceed the time that
+/// verifying the previous (parent) backup takes, because that step reports no progress.
 pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The stagger between members when a scheduled backup is due: each member waits this much longer than the previous one
-/// before starting it.
+/// The delay between the members' turns to start a scheduled backup. When a backup is due, each member waits this much
+/// longer than the previous member.
 pub(crate) const BACKUP_TURN: Duration = Duration::from_secs(10);
-/// Time after a failed scheduled backup until the next attempt, unless the interval is shorter.
+/// The delay before a failed scheduled backup is retried. If the schedule's interval is shorter, that interval is used
+/// instead.
 pub(crate) const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
-/// Grace period before the backup schedule counts as overdue, which happens two intervals plus this long after the last
-/// good backup started. It is capped at one interval.
+/// Grace period for reporting scheduled backups as overdue. They are overdue when the last good backup is older than
+/// two schedule intervals plus this period. If one interval is shorter than this period, it is used instead.
 pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
-/// The longest default time between two full backups.
+/// Upper limit for the default interval between two full backups of a schedule.
 pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The maximum interval or retention period of a backup schedule.
 pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// A backup timestamp that is further in the future than this is attributed to a wrong clock.
 pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60);
-/// Time to connect to object storage. Two attempts fit into [`ORDER_WITHIN`].
+/// Timeout for connecting to S3 object storage. Two attempts fit within [`ORDER_WITHIN`], the timeout of an admin
+/// command.
 pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// Timeout of one request to object storage: enough for a 5 MiB part at 1 Mbit/s.
 pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
@@ -248,8 +259,8 @@ pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two attempts of a request to object storage.
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Maximum keys in one chunk of an import or export, all processed concurrently. It is enough to fill a protocol frame
-/// for each of several shards.
+/// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. This
+/// many keys fill a whole request frame for each of several shards.
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
 /// Maximum bytes of keys and values in one chunk of an import or export. A chunk may exceed this by one record.
 pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
@@ -258,13 +269,13 @@ pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
 /// The pause after the first failed attempt of an import or export. It grows by this much with each further attempt.
 pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
-/// Bytes of one row of an import: the largest object, with room for JSON escapes.
+/// Maximum size of one input row of an import, in bytes. It fits the largest object, with space for JSON escapes.
 pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// Bytes at the beginning of a file in which an import looks for its format and header.
 pub(crate) const IMPORT_HEAD_BYTES: usize = 256 * 1024;
-/// Rows of a table among which an import looks for the header.
+/// Maximum number of leading rows of a CSV or TSV file that an import searches for the header.
 pub(crate) const IMPORT_TITLE_ROWS_MAX: usize = 100;
-/// Keys whose hashes an import keeps to count duplicates. They fill a table of 144 MiB.
+/// Maximum number of keys whose hashes an import keeps in order to count duplicates. The hash table then takes 144 MiB.
 pub(crate) const IMPORT_KEYS_REMEMBERED_MAX: usize = 14_000_000;
 /// Maximum number of rejected rows that an import prints when it also writes all of them to a file.
 pub(crate) const REJECTS_SHOWN: usize = 20;
@@ -272,7 +283,8 @@ pub(crate) const REJECTS_SHOWN: usize = 20;
 pub(crate) const EXPORT_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of each step of a conversation with a Redis server.
 pub(crate) const REDIS_SERVER_WITHIN: Duration = Duration::from_secs(30);
-/// Keys that an import requests from a Redis server per `SCAN`. The server serves nothing else during that command.
+/// The number of keys that an import requests from a Redis server per `SCAN`. The Redis server handles no other command
+/// during a `SCAN`.
 pub(crate) const REDIS_SCAN_COUNT: usize = 1000;
 /// Keys per response to the key browser on the admin web page.
 pub(crate) const PAGE_KEYS: u16 = 50;
@@ -300,21 +312,22 @@ pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 /// How long a node measures the load of its cores before it advises whether another node is needed.
 pub(crate) const ADVICE_LOOK_TIME: Duration = Duration::from_secs(1);
 
-/// Keys that a restore gets and puts as one group.
+/// Maximum number of keys that a restore reads and writes together as one group.
 pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
-/// Bytes of values at which a restore stops adding keys to a group; one object may exceed it. Together with
-/// `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
+/// A restore stops adding keys to a group once their values total this many bytes; the last object may exceed the
+/// limit. Together with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
-/// Groups that a restore processes concurrently.
+/// The number of groups of keys that a restore writes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
-/// Maximum attempts to restore a key whose requests fail. With the pauses, they take about half a minute.
+/// Maximum number of attempts to restore a key whose requests fail. Including the pauses between them, all attempts
+/// take about half a minute.
 pub(crate) const RESTORE_ROUNDS_MAX: u32 = 12;
 /// The initial pause between two attempts of a restore. It doubles after each attempt, up to six times.
 pub(crate) const RESTORE_PAUSE: Duration = Duration::from_millis(50);
-/// Expiry times that differ by at most this much count as equal: clocks of healthy nodes agree within half a second,
-/// and a put adds some latency.
+/// A restore treats two expiry times as equal if they differ by at most this much. It allows for the clock skew of
+/// healthy nodes (up to half a second) and the latency of a put.
 pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);
-/// Failed keys that a restore lists by name; all are counted.
+/// Maximum number of failed keys that a restore lists by name. Further ones are only counted.
 pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;
 
 /// Maximum operations of a batch that are sent concurrently.

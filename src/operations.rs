@@ -37,7 +37,7 @@ enum Verb {
     Delete,
 }
 
-/// An operation, and its keyspace if it names one.
+/// One operation of a batch, with its keyspace if the operation names one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Step {
     pub(crate) keyspace: Option<String>,
@@ -54,7 +54,7 @@ pub(crate) struct Group {
 }
 
 impl WrittenOperation {
-    /// Validates the operation, and converts it into a step.
+    /// Validates an operation in its JSON form, and converts it into an executable batch operation (`Step`).
     pub(crate) fn step(self) -> Result<Step, String> {
         let key = one_of("key", self.key, self.key_base64)?.ok_or("the operation needs `key` or `key_base64`")?;
         let value = one_of("value", self.value, self.value_base64)?;

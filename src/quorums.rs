@@ -36,7 +36,8 @@ pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDef
 /// Returns the nodes that have lost data in more than half of their virtual nodes. `lost` gives each node's number of
 /// virtual nodes with lost data.
 ///
-/// Only the node itself knows which virtual nodes are affected, so such a node counts as unavailable for all of them.
+/// Callers treat such a node as entirely unavailable, because only the node itself knows which of its virtual nodes are
+/// affected.
 pub(crate) fn emptied(
     ring: &Ring,
     keyspaces: &[Keyspace],

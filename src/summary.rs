@@ -42,7 +42,7 @@ pub(crate) struct Member<'a> {
 pub(crate) struct RingFacts<'a> {
     /// The members that hold no keys.
     pub(crate) keyless: Vec<&'a str>,
-    /// Virtual nodes for which no majority of the replicas is known to answer.
+    /// The number of virtual nodes for which a majority of the replicas is not known to be reachable.
     pub(crate) vnodes_below_quorum: usize,
 }
 
@@ -112,8 +112,8 @@ fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     }
 }
 
-/// Returns the description and the remedy for a lost quorum. `is_counted` is true if virtual nodes without a quorum
-/// were found in the current ring.
+/// Returns the description and the remedy for a lost quorum. `is_counted` is true if the current ring is known to
+/// contain virtual nodes that lack a quorum.
 fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
     let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
     let start = format!("Start {} again.", absent.list());

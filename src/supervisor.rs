@@ -26,11 +26,11 @@ pub(crate) struct Lifecycle {
     stage: RwLock<LifecycleStage>,
     /// Notifies waiters when a new stage begins.
     begun: Notify,
-    /// The channel for the command to found a cluster, used while the node waits to join one.
+    /// The channel that delivers the operator's command to create a new cluster, while the node is waiting to join one.
     orders: (Sender<FoundingOrder>, Receiver<FoundingOrder>),
 }
 
-/// The stages of a node. The node is accessible only while it serves.
+/// The lifecycle stages of a node. Other threads can access the node only in the stage in which it serves requests.
 #[derive(Debug)]
 pub(crate) enum LifecycleStage {
     /// The node does not serve yet.
@@ -46,7 +46,7 @@ impl Lifecycle {
         Lifecycle { stage, begun: Notify::new(), orders: flume::bounded(1) }
     }
 
-    /// The receiver on which the starting node gets the command to found a cluster.
+    /// Returns the receiver on which a starting node gets the operator's command to create a new cluster.
     pub(crate) fn orders(&self) -> &Receiver<FoundingOrder> {
         &self.orders.1
     }
@@ -59,7 +59,7 @@ impl Lifecycle {
         outcome.recv_timeout(FOUND_WITHIN).ok()
     }
 
-    /// Enters the next stage, and returns the previous one.
+    /// Moves the node to the lifecycle stage `next`, and returns the previous stage.
     pub(crate) fn enter(&self, next: LifecycleStage) -> LifecycleStage {
         let before = std::mem::replace(&mut *self.stage.write().unwrap_or_else(PoisonError::into_inner), next);
         self.begun.notify_waiters();
@@ -72,13 +72,14 @@ impl Lifecycle {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(StartStep::Recovering))).await;
     }
 
-    /// Waits until a node that has just created its cluster has started, for at most `RECOVERY_AWAITED`.
+    /// Waits until the node has finished starting, for at most `RECOVERY_AWAITED`. It is used after the node has
+    /// created a new cluster.
     pub(crate) async fn entered(&self) {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(_))).await;
     }
 
-    /// Waits as long as the current stage satisfies `awaited`, for at most `RECOVERY_AWAITED`. After a timeout,
-    /// requests see whichever stage the node has reached.
+    /// Waits while the predicate `awaited` is true for the node's lifecycle stage. Returns after `RECOVERY_AWAITED` at
+    /// the latest, whichever stage the node is in.
     async fn wait_while(&self, awaited: impl Fn(&LifecycleStage) -> bool) {
         let ended = async {
             loop {
@@ -109,7 +110,7 @@ impl Lifecycle {
 /// count.
 #[derive(Debug)]
 struct Watchdog {
-    /// The watchdog has run without interruption since this time.
+    /// The time since which the watchdog has been running without being suspended.
     awake_since: Instant,
     looked_at: Instant,
 }
@@ -119,8 +120,8 @@ impl Watchdog {
         Watchdog { awake_since: now, looked_at: now }
     }
 
-    /// Checks `ages`, the time since each shard's last heartbeat. If a shard has been unresponsive long enough to make
-    /// the node unready, returns the worst one's index and that duration.
+    /// Checks `ages`, the time since each shard's last heartbeat. Returns the index of the shard that has been silent
+    /// longest, and for how long. Returns `None` if that time is too short to make the node unready.
     fn check(&mut self, now: Instant, ages: &[Duration]) -> Option<(usize, Duration)> {
         // After this process was stopped or suspended, the missing ticks are not the fault of the shards.
         if now.duration_since(self.looked_at) >= TICK_AGE_UNREADY {

@@ -22,11 +22,13 @@ use crate::limits::{
 /// The body of a request, as it arrives.
 pub(super) struct Incoming {
     body: Body,
-    /// True once the first read of the body has started. That read also sends the response to `Expect: 100-continue`.
+    /// True once the server has started to read the request body. The first read also sends `100 Continue` to a client
+    /// that asked for it with `Expect: 100-continue`.
     is_begun: bool,
 }
 
-/// A fully received request body. It counts against the memory budget until the permit `counted` is dropped.
+/// A fully received request body. It counts against the memory budget until its semaphore permit, the field `counted`,
+/// is dropped.
 pub(super) struct Received {
     pub(super) bytes: Vec<u8>,
     pub(super) counted: OwnedSemaphorePermit,
@@ -39,7 +41,8 @@ impl AsRef<[u8]> for Received {
 }
 
 impl Received {
-    /// Converts the body into bytes that count against the budget until their last slice is dropped.
+    /// Converts the request body into `Bytes`. They count against the port's memory budget until the last slice of them
+    /// is dropped.
     pub(super) fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -56,8 +59,8 @@ impl Incoming {
         self.read_announced(rest, head, bytes_max, |_| length).await
     }
 
-    /// Reads the whole body like `read`, but takes the expected length from `announced`, which derives it from the
-    /// body's first bytes.
+    /// Reads the whole request body, and fails if it is too large or too slow. The callback `announced` receives the
+    /// bytes read so far, and returns the body's expected length if it is known.
     pub(super) async fn read_announced(
         &mut self,
         rest: &Rest,

@@ -2,9 +2,13 @@
 //!
 //! head ──admission──► path, query, headers ──► body, within the memory limit ──► node, via the client ──► answer
 //!
+//! A request is first authenticated by its headers, and then parsed. Its body is read within the memory limit, and the
+//! operation is sent to the node.
+//!
 //! The port calls the node through the Rust client, in the node's own process, logged in as the request's user. The
-//! same connections, deadlines, rights and limits apply as for any other client, so the port adds no work to a shard.
-//! It runs on one thread, separate from the admin port's, so that a flood of requests does not delay health probes.
+//! same connections, deadlines, rights and limits apply as for any other client, so the shards need no extra work for
+//! HTTP. The port runs on one thread, separate from the admin port's, so that a flood of requests does not delay health
+//! probes.
 
 mod budget;
 mod clients;
@@ -62,7 +66,8 @@ pub(crate) struct Patience {
     pub(crate) head: Duration,
     /// The time allowed for a request's body to arrive, counted from the end of its headers.
     pub(crate) body: Duration,
-    /// The time allowed for transferring a request or response body when other requests need its memory.
+    /// The shorter timeout for transferring a request or response body, which applies when other requests need the
+    /// body's memory.
     pub(crate) in_need: Duration,
 }
 
@@ -94,7 +99,7 @@ struct Interfaces {
 
 const OPENAPI: &str = include_str!("../../docs/spec/openapi.json");
 
-/// Serves on `listeners` until the port is closed. `entrance` authenticates the requests.
+/// Starts serving REST and gRPC on `listeners`, until the port is closed. `entrance` authenticates the requests.
 pub(crate) fn start(
     listeners: Vec<TcpListener>,
     entrance: Arc<HttpEntrance>,
@@ -181,7 +186,7 @@ impl Rest {
         }
     }
 
-    /// Returns when the port closes.
+    /// Waits until the HTTP port starts to shut down.
     async fn stopping(&self) {
         let mut port = self.port.clone();
         while port.changed().await.is_ok() {}
@@ -233,7 +238,7 @@ impl Rest {
         }
     }
 
-    /// Returns the client for the user of the request, and connects it if needed.
+    /// Returns the rondo client that is logged in as the request's user. Connects that client to the node if needed.
     async fn client(&self, head: &Parts) -> Result<Client, Problem> {
         self.clients.for_request(head, &self.entrance, &self.lifecycle).await.map_err(|error| match error {
             Some(error) => Problem::of_read(&error),
@@ -241,8 +246,9 @@ impl Rest {
         })
     }
 
-    /// Adds detail to an "unknown keyspace" error, which the node also returns to users who lack access to the
-    /// keyspace. Reports the missing right, or lists the keyspaces that the user can read.
+    /// Adds detail to an "unknown keyspace" error. The node also returns that error if the keyspace exists but the user
+    /// may not access it; the result then names the missing right. Otherwise the result lists the keyspaces that the
+    /// user can read.
     fn explain(&self, problem: Problem, head: &Parts, action: Action<'_>) -> Problem {
         let (Action::Read(keyspace) | Action::Write(keyspace)) = action else { return problem };
         let (true, Some(caller)) = (problem.is_unknown_keyspace(), head.extensions.get::<Caller>()) else {

@@ -17,7 +17,7 @@ use hyper::body::{Frame, SizeHint};
 
 use super::budget::{ClientHold, Reservation};
 
-/// A complete answer in several buffers.
+/// An HTTP response body that is already complete in memory, split over several buffers.
 struct Pieces {
     pieces: VecDeque<Bytes>,
     trailers: Option<HeaderMap>,

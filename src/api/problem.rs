@@ -19,18 +19,19 @@ use crate::limits::API_DETAIL_BYTES_MAX;
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) status: StatusCode,
-    /// A one-word error kind. Errors from the cluster use the kinds of the Rust client.
+    /// A short identifier for the kind of error. Errors from the cluster use the same identifiers as the Rust client.
     pub(super) kind: &'static str,
     pub(super) detail: String,
     pub(super) changed: Changed,
-    /// The retry delay that the cluster requests. Without it, a transient error gets the minimum delay.
+    /// How long the cluster asks the client to wait before retrying. If this is `None`, the response to a transient
+    /// error advises the minimum delay.
     pub(super) retry_after: Option<Duration>,
     /// The key's causal context, set if a read found nothing or a conditional write was not applied.
     context: Option<String>,
 }
 
 impl Problem {
-    /// An error of a request that had no effect.
+    /// Creates the error response for a request that changed nothing.
     pub(super) fn bad(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Problem {
         let detail = shortened(detail.into());
         Problem { status, kind, detail, changed: Changed::Nothing, retry_after: None, context: None }
@@ -110,7 +111,7 @@ impl Problem {
         self.kind == "unknown_keyspace"
     }
 
-    /// Appends the names of the available keyspaces to the detail.
+    /// Appends the names of the available keyspaces to the error's `detail` message.
     pub(super) fn with_keyspaces(self, names: &[&str]) -> Problem {
         Problem { detail: shortened(format!("{}; there are: {}", self.detail, names.join(", "))), ..self }
     }

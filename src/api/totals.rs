@@ -18,7 +18,7 @@ impl RestTotals {
         self.answers[class.min(3)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The number of connections evicted in favour of others.
+    /// The number of HTTP connections that were closed to free capacity for other clients.
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted.load(Ordering::Relaxed)
     }

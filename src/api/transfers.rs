@@ -21,7 +21,7 @@ pub(super) enum Pool {
     Reserve,
 }
 
-/// All transfers in progress.
+/// The registry of all request and response bodies that are being transferred to or from HTTP clients.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Transfers(Arc<Mutex<Slab<Transfer>>>);
 
@@ -33,7 +33,7 @@ struct Transfer {
     client: HangUp,
 }
 
-/// A guard that keeps a transfer registered until it is dropped.
+/// A guard that keeps an HTTP body transfer in the registry of transfers until the guard is dropped.
 #[derive(Debug)]
 pub(super) struct UnderWay {
     transfers: Transfers,
@@ -41,14 +41,15 @@ pub(super) struct UnderWay {
 }
 
 impl Transfers {
-    /// Registers a transfer to or from `client` that holds `bytes` of `pool`.
+    /// Registers a body transfer to or from `client`. The transfer holds `bytes` bytes of the memory pool `pool`.
     pub(super) fn begin(&self, client: HangUp, pool: Pool, bytes: usize) -> UnderWay {
         let ticket = self.lock().insert(Transfer { began: Instant::now(), pool, bytes, client });
         UnderWay { transfers: self.clone(), ticket }
     }
 
-    /// Frees `bytes` of `pool` by closing connections whose transfers are older than `slow_after`. Returns the number
-    /// of closed connections. If those transfers hold less than `bytes` in total, closes nothing and returns `None`.
+    /// Frees `bytes` bytes in the memory pool `pool` by closing connections whose body transfers have run longer than
+    /// `slow_after`. Returns the number of closed connections. If those transfers hold too little memory in total,
+    /// closes nothing and returns `None`.
     pub(super) fn evict(&self, pool: Pool, bytes: usize, slow_after: Duration) -> Option<u64> {
         let (mut transfers, now) = (self.lock(), Instant::now());
         let mut connections = HashMap::<usize, (usize, Vec<Ticket>)>::new();

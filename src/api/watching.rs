@@ -1,8 +1,8 @@
-//! Runs watches and feeds for REST and gRPC, within a shared memory limit.
+//! Runs watches (of specific keys) and change feeds (of a key prefix) for REST and gRPC, within a shared memory limit.
 //!
-//! Each stream has a *follower*: a client-side watch or feed that runs in this node, logged in as the request's user,
-//! and connects to the members' client ports. Each stream runs in its own task, which drops the follower after a
-//! timeout if the HTTP client stops reading.
+//! Each response stream gets its events from a *follower*: a watch or feed of the Rust client library that runs inside
+//! this node. The follower logs in as the request's user, and connects to the client ports of the cluster's members.
+//! Each stream runs in its own task, which drops the follower after a timeout if the HTTP client stops reading.
 
 use std::sync::Arc;
 
@@ -127,9 +127,9 @@ impl Subscription {
         })
     }
 
-    /// Converts the subscription into a stream of encoded updates, starting with `first`. The last item is the error
-    /// that ended the stream, unless the client stopped reading. `size_of` gives an upper bound on the encoded size of
-    /// values.
+    /// Converts the subscription into a stream of encoded updates, starting with `first`. If an error ends the stream
+    /// while the client is still reading, that error is the last item. `size_of` gives an upper bound on the encoded
+    /// size of values.
     pub(super) fn into_stream(
         mut self,
         first: Update,
@@ -153,7 +153,8 @@ impl Subscription {
         stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)))
     }
 
-    /// Encodes an update. The result counts against the memory budget until it is sent.
+    /// Encodes an event of a watch or change feed for the HTTP client. The bytes count against the memory budget until
+    /// they are sent.
     async fn encode(
         &mut self,
         update: Update,
@@ -188,7 +189,7 @@ impl UpdateSource {
     }
 }
 
-/// Parses a cursor; `None` if the text is empty.
+/// Parses the cursor at which a change feed resumes. Returns `None` if the text is empty.
 pub(super) fn parse_cursor(text: &str) -> Result<Option<FeedCursor>, Problem> {
     (!text.is_empty()).then(|| text.parse().map_err(|reason| bad_cursor(&reason))).transpose()
 }

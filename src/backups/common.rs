@@ -8,10 +8,12 @@ use serde_json::{Value, json};
 
 use crate::jobs::coverage::{Coverage, judge};
 
-/// The name that selects the newest backup that covers all keyspaces and holds every key.
+/// An alias that users can give instead of a backup's name. It selects the newest cluster backup that includes all
+/// keyspaces and misses no keys.
 const LATEST: &str = "latest";
 
-/// A backup of a whole cluster, or the parts of it that one repository has.
+/// A cluster backup, which consists of one backup (part) per member. It includes only the parts found in one backup
+/// repository.
 pub(crate) struct CommonBackup {
     /// The name that all members' parts of this backup share: the time at which the backup was requested.
     pub(crate) name: String,
@@ -20,12 +22,12 @@ pub(crate) struct CommonBackup {
     pub(crate) ids: Vec<String>,
     /// The IDs of the member backups that cannot be restored in full; a subset of `ids`.
     broken: Vec<String>,
-    /// The keys that the intact parts cover.
+    /// Describes which keys may be missing from the cluster backup, counting only its intact member backups.
     pub(crate) coverage: Coverage,
 }
 
 impl CommonBackup {
-    /// The cluster backups that `backups` belong to, oldest first.
+    /// Groups the members' `backups` into the cluster backups that they belong to, and returns those oldest first.
     pub(crate) fn among(backups: &[Listed]) -> Vec<CommonBackup> {
         let mut named: BTreeMap<&str, BTreeMap<&str, (&Listed, &BackupManifest)>> = BTreeMap::new();
         for (listed, manifest) in backups.iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?))) {
@@ -65,12 +67,12 @@ impl CommonBackup {
         latest.map(Some).ok_or_else(none)
     }
 
-    /// True if no part is broken and the parts hold every key.
+    /// True if all member backups in this cluster backup are intact, and together they hold every key.
     pub(crate) fn is_whole(&self) -> bool {
         self.broken.is_empty() && self.holds_all_keys()
     }
 
-    /// True if the parts that are not broken hold every key.
+    /// True if the intact member backups in this cluster backup together hold every key.
     pub(crate) fn holds_all_keys(&self) -> bool {
         self.broken.len() < self.ids.len() && self.coverage.is_whole() == Some(true)
     }

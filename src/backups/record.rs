@@ -19,8 +19,8 @@ const FILE: &str = "last-backup";
 /// to each other.
 const FAILURE_CHARACTERS_MAX: usize = 2000;
 
-/// The times of the cluster's last successful and failed backups. Times are in milliseconds since 1970, and 0 means
-/// never.
+/// The times of the cluster's last successful and last failed backups, in milliseconds since 1970. A time of 0 means
+/// that there was no such backup.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub(crate) struct BackupRecord {

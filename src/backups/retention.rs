@@ -14,18 +14,19 @@ use super::CommonBackup;
 /// The outcome of pruning.
 #[derive(Serialize, Debug, Default)]
 pub(crate) struct Pruned {
-    /// The names of the removed backups, with each incremental backup listed before its parent.
+    /// The names of the removed backups. Each incremental backup is listed before the backup that it is based on.
     pub(crate) removed: Vec<String>,
     pub(crate) bytes: u64,
     pub(crate) kept: usize,
-    /// True if a cluster backup in this repository holds every key. False for a directory that holds the parts of only
-    /// some members.
+    /// True if the repository has a cluster backup that misses no keys. It is false for a directory to which only some
+    /// of the members write their backups.
     pub(crate) has_good_backup: bool,
     /// Backups that are kept because they cannot be read, each with the reason.
     pub(crate) unjudged: Vec<String>,
 }
 
-/// Removes the unneeded backups from before `cutoff_millis`. An interruption leaves all remaining chains intact.
+/// Removes the backups made before `cutoff_millis` (Unix time) that are no longer needed. Even if this is interrupted,
+/// no remaining incremental backup loses its parent.
 pub(crate) fn prune(repository: &Repository, cutoff_millis: u64, is_dry_run: bool) -> Result<Pruned, BackupError> {
     let pruned = select(&repository.list()?, &common_name(cutoff_millis));
     if !is_dry_run {
@@ -63,7 +64,8 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
     }
 }
 
-/// The backups that must be kept, not including their parents.
+/// Returns the IDs of the backups that pruning must keep. The caller adds the parents on which the incremental ones
+/// depend.
 fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     let commons = CommonBackup::among(backups);
     let is_recent = |name: &String| cutoff <= name.as_str();
@@ -78,8 +80,8 @@ fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     backups.iter().filter(stays).map(|listed| &*listed.id).chain(newest_of_members(backups)).collect()
 }
 
-/// Returns the IDs of the backups to keep for each member and keyspace selection: the newest one, the newest usable
-/// one, and the newest one without data loss.
+/// Returns the IDs of each member's newest backups, which pruning keeps: the newest of all, the newest usable one, and
+/// the newest without data loss. Backups limited to one keyspace are considered separately for each keyspace.
 fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
     let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
     let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));

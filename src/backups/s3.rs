@@ -1,7 +1,7 @@
 //! S3-compatible object storage as a [`Bucket`].
 //!
-//! Credentials come only from the environment of the process, so they appear in no request, topology or log. Messages
-//! carry the server's error code, not its text, which may repeat the key.
+//! Credentials come only from the environment of the process, so they appear in no admin request, cluster topology or
+//! log. Error messages include the server's error code but not its text, which may contain the access key.
 
 use std::error::Error;
 use std::fmt;
@@ -41,8 +41,8 @@ pub(super) struct S3Bucket {
     runtime: Runtime,
     /// Strings that are redacted from all messages.
     secrets: Vec<String>,
-    /// True once the server has answered a request. Prolonged retries require this, so that a wrong address fails
-    /// quickly.
+    /// True once the S3 server has answered a request. Until then, requests are not retried for long, so that a wrong
+    /// address fails quickly.
     has_answered: AtomicBool,
     stop: Arc<AtomicBool>,
 }
@@ -135,7 +135,7 @@ impl S3Bucket {
         self.prefix.parts().chain(name.split('/').filter(|part| !part.is_empty()).map(Into::into)).collect()
     }
 
-    /// Sends a request, and repeats it during an outage of up to [`S3_OUTAGE_MAX`].
+    /// Sends a request to the S3 server. During an outage, retries it for up to [`S3_OUTAGE_MAX`].
     fn send<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> io::Result<T> {
         let (began, mut is_first) = (Instant::now(), true);
         loop {

@@ -29,15 +29,15 @@ struct Scheduler {
     jobs: Arc<Jobs>,
     /// The topology epoch in which the backup schedule was last read, and that schedule.
     schedule: (Option<u64>, Option<BackupSchedule>),
-    /// The members that were reachable at the last exchange of records.
+    /// The members that were reachable when this node last exchanged backup records (the times of the last backups).
     reachable: BTreeSet<NodeId>,
-    /// The ID and start time of the job that this member has started.
+    /// The job ID and start time of the scheduled backup that this member has started, while it runs.
     running: Option<(u64, u64)>,
-    /// When another backup was last found in progress.
+    /// When this member last postponed a scheduled backup, for example because another backup was in progress.
     found_busy: Option<Instant>,
 }
 
-/// Watches the schedule on a thread of its own until the node has stopped.
+/// Spawns the thread that starts scheduled backups when they are due. It runs until the node has stopped.
 pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()> {
     lifecycle.with_node(|node| jobs.backup_record().open(node.data()));
     let (schedule, reachable) = ((None, None), BTreeSet::new());
@@ -51,7 +51,8 @@ pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()
     std::thread::Builder::new().name("backup-schedule".to_owned()).spawn(watch).map(drop)
 }
 
-/// Merges `news` into this member's backup record, and sends the result to the reachable members.
+/// Merges `news` into this member's record of the cluster's last backups, and sends the result to the reachable
+/// members.
 pub(crate) fn announce(lifecycle: &Lifecycle, record: &RecordFile, news: &BackupRecord) {
     record.merge(news);
     exchange(lifecycle, record, &lifecycle.with_node(|node| reachable_peers(&node.status())).unwrap_or_default());
@@ -68,8 +69,9 @@ fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>
     answers
 }
 
-/// True if this member must postpone its backup, because a peer is coordinating one or because `now` is far ahead of
-/// most peers' clocks. Pruning with such a clock would remove too many backups.
+/// True if this member must postpone a scheduled backup, judging by its peers' `answers`. It waits if a peer is
+/// coordinating a backup. It also waits if its own clock (`now`) is far ahead of most peers' clocks, because it would
+/// then prune too many old backups.
 fn must_wait(answers: &[Value], now: u64) -> bool {
     let earliest = now.saturating_sub(BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64);
     let behind = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(|time| time < earliest)).count();
@@ -174,7 +176,8 @@ fn location_of(schedule: &BackupSchedule) -> Result<Location, String> {
     Location::try_from(PathBuf::from(&schedule.to))
 }
 
-/// True if `member` should start a backup at `now`. After a failure, the member that failed comes last.
+/// True if `member` should start the scheduled backup at `now`. Members take turns in name order, each waiting longer
+/// than the one before. After a failed backup, the member on which it failed has the last turn.
 fn is_turn_of(member: &str, others: &[&str], schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> bool {
     let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
     let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());

@@ -61,7 +61,8 @@ pub(crate) struct NodeOrder<T: clap::Args> {
 }
 
 impl AdminTarget {
-    /// Sends a cluster-wide command, and prints the answer as JSON or formatted by `text`.
+    /// Sends a cluster-wide admin command, and prints the response. With `--json` it prints the JSON; otherwise the
+    /// callback `text` formats it.
     pub(super) fn order(
         &self,
         order: &ClusterOrder,
@@ -88,7 +89,7 @@ pub(super) fn find(admin: Option<&AdminAddress>, addr: &[String]) -> Result<Admi
     }
 }
 
-/// The admin ports of all nodes that were named, by `--admin` or `--addr`; at least one.
+/// Looks up the admin port of each node given by `--admin` or `--addr`. The returned list is never empty.
 pub(super) fn find_all(admin: &[AdminAddress], addr: &[String]) -> Result<Vec<Result<AdminAddress, Failure>>, Failure> {
     Ok(match Given::of(admin, addr)? {
         Given::Admin(ports) => ports.into_iter().map(Ok).collect(),
@@ -123,8 +124,9 @@ fn client_address_at(socket: &Path) -> Option<String> {
     status["advertised"].as_str().map(str::to_owned)
 }
 
-/// Chooses between the admin port and the local admin socket. Returns `port`, unless it was not found or `needs_login`
-/// is true for it. Never call this for a node that the user named, because the socket may belong to a different node.
+/// Chooses between the admin port and the admin socket of the locally installed node. Prefers `port`, and falls back to
+/// the socket if the port was not found or requires a login. Never call this for a node that the user named, because
+/// the socket may belong to a different node.
 fn prefer_socket(
     port: Result<AdminAddress, Failure>,
     needs_login: impl FnOnce(&AdminAddress) -> bool,
@@ -179,7 +181,8 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
 
-/// Finds the admin port of the first node that reports one. Otherwise tries the default offset from each client port.
+/// Asks the nodes at the client addresses `nodes` for their admin port, and returns the first one reported. If none
+/// reports one, guesses the admin port by adding the default offset to each client port.
 fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
     let (login, mut silent, mut reasons) = (http_client::login()?, Vec::new(), Vec::new());
     for node in nodes {
@@ -207,9 +210,9 @@ fn parts_of(node: &str) -> (&str, &str) {
     node.rsplit_once(':').unwrap_or((node, ""))
 }
 
-/// Translates the admin port that a node reported into an address that is reachable from the local address `own`, or
-/// explains why there is none. `peer` is the address at which the node was reached. Returns `None` if the reported port
-/// might belong to a different node.
+/// Returns the address at which this program can reach the admin port that a node reported, or a message if it cannot.
+/// `own` and `peer` are the two ends of the client connection to that node. Returns `None` if the node was reached
+/// through a port mapping, because the reported address may then lead to a different node.
 fn reachable(
     AdminPort { address, client_port }: &AdminPort,
     own: SocketAddr,
@@ -233,7 +236,8 @@ fn reachable(
     })
 }
 
-/// Performs the client handshake with a node, and returns its admin port as [`reachable`] does.
+/// Performs the client handshake with a node to learn its admin port. Returns the port's address, or the reason why it
+/// is unreachable; see [`reachable`].
 fn greet(node: &str, login: &Login) -> io::Result<Option<Result<SocketAddr, String>>> {
     let stream = connect(node)?;
     stream.set_read_timeout(Some(GREETING_WITHIN))?;

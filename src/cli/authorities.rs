@@ -81,8 +81,9 @@ fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
     if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
 }
 
-/// Changes the certificate authorities, waits until the node serves the new set, and returns it as PEM. Saving the old
-/// set instead would later lock clients out.
+/// Adds or retires a certificate authority (CA), waits until the node serves the new CA certificates, and returns them
+/// as PEM. Without the wait, the user could save the old certificates, and clients using them would later be locked
+/// out.
 fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
     let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": order }))?)?;
     let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");

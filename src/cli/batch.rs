@@ -33,7 +33,7 @@ pub(crate) struct BatchArguments {
     request: Request,
 }
 
-/// Sends groups of operations, and prints their answers.
+/// Sends the operations of `rondo batch` to the cluster in groups, and prints their results.
 struct Sender<W> {
     client: Client,
     arguments: BatchArguments,
@@ -119,7 +119,7 @@ impl<W: Write> Sender<W> {
         Ok(())
     }
 
-    /// Sends and clears the group, and prints a result for each of its lines.
+    /// Sends the pending group of operations, prints a result for each, and empties the group.
     fn send(&mut self) -> Result<(), Failure> {
         self.send_at = None;
         let group = std::mem::take(&mut self.group);

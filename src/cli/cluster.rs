@@ -40,7 +40,8 @@ pub(crate) struct StatusArguments {
 const OPEN: &str = "Anyone who can reach these nodes has full access. To require a login: `rondo user create` for \
     each program, then `rondo user remove anonymous`.";
 
-/// The replica count that `rondo ring` assumes. It is the default keyspace's N in a cluster of three or more nodes.
+/// The replication factor that `rondo ring` assumes. The default keyspace has this factor in a cluster of three or more
+/// nodes.
 const COPIES: usize = 3;
 
 /// Prints the reachability and sync state of every node, or the details of one node.
@@ -126,7 +127,8 @@ fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
     Ok(if status["summary"]["is_well"] == true { Exit::Done } else { Exit::Unwell })
 }
 
-/// Reads the status from the installed node's admin socket, if no other node was named and no login was given.
+/// Fallback for `rondo status` after connecting has failed: reads the status through the admin socket of the locally
+/// installed node. Returns `failure` instead if the user named another node or gave a login.
 fn status_without_login(target: &Target, failure: Failure) -> Outcome {
     let is_named = node_addresses(&target.addr)? != node_addresses(&[])?;
     if is_named || http_client::login()?.user().is_some() {
@@ -256,8 +258,8 @@ pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Resu
     Ok(())
 }
 
-/// Builds a table with a line for each JSON object in `rows` and a column for each of the space-separated `fields`. The
-/// heading is the field's name, or the text after an equals sign.
+/// Builds a table with one line for each JSON object in `rows`. `fields` is a space-separated list of the JSON fields
+/// to show as columns. A column is headed by its field's name, unless the field is written as `field=heading`.
 pub(super) fn table<'a>(fields: &str, rows: impl IntoIterator<Item = &'a Value>) -> Table {
     let column = |field: &'_ str| match field.split_once('=') {
         Some((place, heading)) => (place.to_owned(), heading.replace('_', " ")),

@@ -43,8 +43,8 @@ pub(crate) enum DamageCommand {
     Accept {
         #[command(flatten)]
         place: Place,
-        /// Accept the loss only in these virtual nodes of a running node [default: all that wait for an unreachable
-        /// node]
+        /// Accept the loss only in these virtual nodes of a running node [default: all whose repair waits for an
+        /// unreachable node]
         #[arg(long, value_name = "N,…", value_delimiter = ',', conflicts_with = "data")]
         vnode: Option<Vec<u16>>,
         #[command(flatten)]
@@ -159,7 +159,8 @@ fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) ->
     run_ready(Wounds::accept(&disk)).map(drop).map_err(|error| failed(&error))
 }
 
-/// Asks for confirmation on the terminal.
+/// Shows the data losses by calling `told`, and asks the user on the terminal to accept them. Fails unless the user
+/// types `yes`.
 fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         let what = "pass --yes to accept these losses; `rondo damage list` shows them";

@@ -91,8 +91,8 @@ pub(crate) struct GetArguments {
     key: KeyArguments,
     #[command(flatten)]
     level: ReadLevel,
-    /// Also print the context (for a register, the version) to standard error; with several siblings it is always
-    /// printed
+    /// Also print the causal context (for a register, the version) to standard error; it is always printed if the key
+    /// has several values
     #[arg(long)]
     print_context: bool,
     #[command(flatten)]
@@ -162,7 +162,8 @@ fn write(
     })
 }
 
-/// Prints the outcome of a register change. The sum of an addition goes to standard output.
+/// Prints the outcome of a write to a register (a compare-and-set key). After `rondo add`, the new sum is printed to
+/// standard output.
 fn print_change(
     key: &[u8],
     Change { is_made, value, context, receipt }: Change,
@@ -221,7 +222,7 @@ pub(crate) fn get(arguments: GetArguments) -> Outcome {
     Ok(exit_of(&found))
 }
 
-/// The exit code of a get that did not fail.
+/// Returns the exit code for a successful read: `Done` if the key has a value, and `NotFound` otherwise.
 pub(crate) fn exit_of(found: &Get) -> Exit {
     if found.is_found() { Exit::Done } else { Exit::NotFound }
 }
@@ -246,7 +247,7 @@ pub(crate) fn written_json(result: &str, key: &[u8], written: &Written) -> Value
     object
 }
 
-/// The JSON fields that all results share.
+/// Builds the JSON fields that the results of all reads and writes share.
 pub(crate) fn answer_json(result: &str, key: &[u8], context: &Context, receipt: &Receipt) -> Value {
     let (context, receipt) = (context_text(context), receipt_json(receipt));
     set_bytes(json!({ "result": result, "context": context, "receipt": receipt }), "key", key)

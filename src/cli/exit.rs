@@ -18,7 +18,7 @@ pub(crate) enum Exit {
     NotFound = 1,
     /// The command line or the input is invalid; nothing was sent.
     BadInput = 2,
-    /// Nothing happened, and the message says why.
+    /// The command was refused and had no effect; the error message gives the reason.
     Refused = 3,
     /// A write may or may not have happened.
     Unknown = 4,
@@ -28,9 +28,9 @@ pub(crate) enum Exit {
     Unwell = 6,
     /// A resource that the node needs to start is missing or in use; the same start may succeed later.
     Unavailable = 69,
-    /// A part of rondo failed.
+    /// An internal component of rondo failed.
     Failed = 70,
-    /// The node stopped, but not all requests were answered within the drain limit.
+    /// The node stopped, but its drain timeout expired before all requests in flight were answered.
     CutShort = 75,
     /// The configuration or the machine is unsuitable; a restart does not help.
     Config = 78,
@@ -44,7 +44,7 @@ pub(crate) enum Exit {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    /// Printed to standard error, unless it is empty.
+    /// The error message. It is printed to standard error, unless it is empty.
     pub(crate) message: String,
 }
 
@@ -97,7 +97,7 @@ impl From<StartError> for Failure {
 }
 
 impl From<DirectoryError> for Failure {
-    /// The data directory is unusable; nothing was changed.
+    /// Converts an error about an unusable data directory into a command failure. Nothing was changed.
     fn from(error: DirectoryError) -> Failure {
         let exit = if matches!(error, DirectoryError::Encrypted { .. }) { Exit::Config } else { Exit::Refused };
         Failure::new(exit, error)

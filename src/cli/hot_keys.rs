@@ -36,16 +36,18 @@ pub(crate) struct HotKeysArguments {
     json: bool,
 }
 
-/// The figures of one key, summed over all nodes.
+/// The request statistics of one hot key, summed over all nodes.
 #[derive(Debug, Default)]
 struct Told {
     requests_per_second: f64,
-    /// The request rate and `NODE/SHARD` of each shard that reported the key, busiest first.
+    /// The shards that reported the hot key, busiest first. Each entry holds the requests per second, and the shard's
+    /// name as `NODE/SHARD`.
     owners: Vec<(f64, String)>,
     key: Value,
 }
 
-/// Queries every node, and sums their figures. Exits with "refused" if a node does not answer.
+/// Runs `rondo hotkeys`: asks every given node for its most requested keys, and sums their request rates. The exit code
+/// is `Refused` if a node does not answer.
 pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let nodes = find_all(&arguments.admin, &arguments.addr)?;
     let asked = nodes.into_iter().map(|admin| http_client::get_json(&admin?, "/hotkeys"));

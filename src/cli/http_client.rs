@@ -65,7 +65,8 @@ const NAME: &str = concat!("rondo/", env!("CARGO_PKG_VERSION"));
 const UNAUTHORIZED: u16 = 401;
 
 impl AdminAddress {
-    /// A TCP address on `host`, which is a name or an IP address.
+    /// Creates the address of an admin port that is reached over TCP at `address`. `host` is the name or IP address
+    /// under which the server is known.
     pub(crate) fn on(host: &str, address: SocketAddr, needs_tls: bool) -> AdminAddress {
         let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
         let host = if is_name { host.to_owned() } else { address.ip().to_string() };
@@ -273,7 +274,8 @@ pub(crate) fn secure(mut stream: TcpStream, host: &str, login: &Login) -> io::Re
     Ok(Box::new(StreamOwned::new(tls, stream)))
 }
 
-/// Fails if `login` must not be sent between these addresses without TLS.
+/// Fails if sending `login` without TLS would expose its password, because the connection from `local` to `peer` leaves
+/// this machine.
 fn check_plain(login: &Login, local: SocketAddr, peer: SocketAddr) -> io::Result<()> {
     if login.may_be_sent(local.ip(), peer.ip()) {
         return Ok(());

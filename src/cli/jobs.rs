@@ -27,13 +27,13 @@ the same number of replicas are compared together.
 
 Ctrl-C cancels the repair; data that was already fetched is kept.";
 
-/// Resolution of the progress bar.
+/// The number of steps into which a job's progress bar is divided.
 const BAR_STEPS: u64 = 1000;
 
 /// The arguments of `rondo scrub`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ScrubArguments {
-    /// Maximum share of the stores' time that the scrub may use, in percent
+    /// Maximum percentage of time that the scrub may work on each shard
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100), default_value_t = 50)]
     share: u8,
     #[command(flatten)]
@@ -78,8 +78,9 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
 }
 
 impl AdminTarget {
-    /// Starts a job by posting `order` to `path`, waits for it, and prints the outcome. In JSON output, the field named
-    /// by `word` is true on success. Otherwise `text` formats the result.
+    /// Starts a job on the node by posting `order` to `path`, waits for it, and prints the outcome. With `--json`, the
+    /// output has a field named `word`, which is true on success. Without `--json`, the callback `text` formats the
+    /// result.
     pub(super) fn perform(
         &self,
         path: &str,

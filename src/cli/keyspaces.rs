@@ -92,8 +92,8 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     }
 }
 
-/// If the new keyspace serves as a Redis database, returns a warning about the Redis commands that its policy will
-/// refuse.
+/// Returns a warning if Redis clients will use the new keyspace as a database, but its conflict policy does not support
+/// some Redis commands.
 fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
     let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
     let refused = match policy {

@@ -22,8 +22,9 @@ pub(super) fn open(name: &str) -> Result<File, Failure> {
     file.map_err(|error| Failure::new(Exit::BadInput, format!("cannot read {name}: {error}")))
 }
 
-/// Returns the lines of `source`, which is text in any Unicode encoding, without their line ends. Each has at most
-/// `bytes_max` bytes. An error is the last item.
+/// Starts a thread that reads the lines of `source`, and returns a channel of the lines without their line ends.
+/// `source` may be in any Unicode encoding. A read error, or a line longer than `bytes_max` bytes, is sent as the last
+/// item.
 pub(super) fn read_lines(
     source: impl Read + Send + 'static,
     bytes_max: usize,

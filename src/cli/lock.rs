@@ -28,9 +28,10 @@ holder. If the lock is lost, the command gets SIGTERM and, after 0.4 s, SIGKILL.
 
 Exits with the command's code; with 3 if the lock was not acquired, and with 75 if it was lost.";
 
-/// How often the command and the lease are checked.
+/// How often `rondo lock` checks that its child command is still running and that it still holds the lock's lease.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The time between SIGTERM and SIGKILL. Another client can acquire a lost lock after half a second at the earliest.
+/// The delay between SIGTERM and SIGKILL when `rondo lock` stops its command. It is below half a second, the earliest
+/// time at which another client can acquire a lost lock.
 const KILL_AFTER: Duration = Duration::from_millis(400);
 
 /// The arguments of `rondo lock`.
@@ -44,7 +45,7 @@ pub(crate) struct LockArguments {
     /// The keyspace that stores the lock; its policy must be `register`
     #[arg(long, value_name = "NAME", default_value = "registers")]
     keyspace: String,
-    /// How long the lock stays held if this process dies: 2s to 24h
+    /// How long the lock stays held if this process dies, from 2s to 24h
     #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10s")]
     lease: Duration,
     /// How long to wait if another client holds the lock [default: forever]
@@ -150,7 +151,8 @@ impl Running {
     }
 }
 
-/// Replaces this process with the command, which is killed when its parent ends.
+/// Runs `rondo lock-exec`: replaces this process with the user's command. The kernel kills that command when the parent
+/// process, which holds the lock, exits.
 pub(crate) fn exec(ExecArguments { parent, command }: &ExecArguments) -> Outcome {
     let is_bound = set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && getppid() == Pid::from_raw(*parent);
     if !is_bound {

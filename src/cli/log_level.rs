@@ -22,7 +22,7 @@ pub(crate) struct LogLevelArguments {
     node: AdminTarget,
 }
 
-/// Changes the levels if any are given, and prints the current ones.
+/// Runs `rondo log-level`: changes a node's log levels if new ones are given, and prints the current ones.
 pub(crate) fn log_level(arguments: &LogLevelArguments) -> Outcome {
     let (admin, path) = (arguments.node.admin.find()?, "/admin/log-levels");
     let in_force = match &arguments.levels {

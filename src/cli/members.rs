@@ -158,7 +158,7 @@ fn rebalance(
     target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, print)
 }
 
-/// Sends a cluster command that has no planning step, and prints the message `done` on success.
+/// Sends a cluster command that takes effect without first showing a plan. Prints the message `done` on success.
 pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) -> Outcome {
     target.order(wanted, |out, answer| {
         writeln!(out, "{done} (epoch {})", answer["epoch"])?;
@@ -214,8 +214,8 @@ fn status(target: &AdminTarget) -> Outcome {
     Ok(if steps == 0 { Exit::Done } else { Exit::Unwell })
 }
 
-/// Prints the data movements that a cluster command causes. If `plan` has an epoch, they have started; otherwise they
-/// are only planned.
+/// Prints the data movements that a cluster command causes. If the node's response `plan` includes a topology epoch,
+/// the movements have started; otherwise they are only a preview.
 fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     if plan["steps"] == 0 {
         return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");

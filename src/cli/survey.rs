@@ -16,7 +16,7 @@ use crate::summary::{Member, RingFacts, Summary};
 /// The version assumed for nodes that do not report theirs.
 const FIRST_VERSION: &str = "0.1.0";
 
-/// The answers of all members, in the order of `routing`.
+/// The answers of all cluster members to a status query, in the order of the nodes in the routing table.
 pub(super) struct Survey {
     routing: Arc<Routing>,
     answers: Vec<Answer>,
@@ -29,8 +29,8 @@ pub(super) enum Answer {
         version: String,
         report: MemberReport,
     },
-    /// The member's certificate does not match its advertised address, so its report is derived from another member's
-    /// gossip.
+    /// The member could not be queried directly, because its TLS certificate does not match its advertised address. Its
+    /// status report is derived from another member's gossip instead.
     ByGossip {
         reason: String,
         report: MemberReport,
@@ -90,8 +90,8 @@ impl Answer {
     }
 }
 
-/// Requests a member's report at its advertised address. `entry` is the routing table from the node that the operator
-/// specified.
+/// Requests the status report of the member `node` at its advertised address. `entry` is the routing table obtained
+/// from the node that the operator specified.
 fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
     let Some(address) = &node.client_addr else {
         return Answer::None { reason: "its address is not known yet".to_owned() };

@@ -16,10 +16,10 @@ use crate::limits::CLIENT_PORT;
 /// The flags of every command that talks to a cluster.
 #[derive(clap::Args, Debug, Clone)]
 pub(crate) struct Target {
-    /// Seed nodes, HOST or HOST:PORT; the first that answers reports the others
+    /// Seed nodes, as HOST or HOST:PORT; the first that answers supplies the addresses of the other nodes
     #[arg(long, value_name = "ADDR,…", env = "RONDO_ADDR", value_delimiter = ',', default_value = "127.0.0.1:7600")]
     pub(crate) addr: Vec<String>,
-    /// Timeout, including all retries: 500ms, 2s, 1m (at most 60 s)
+    /// Timeout including all retries, such as 500ms, 2s or 1m (at most 60 s)
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "5s")]
     pub(crate) timeout: Duration,
     /// Print one JSON object instead of text
@@ -43,7 +43,7 @@ pub(crate) struct Request {
     pub(crate) target: Target,
 }
 
-/// The write level, W.
+/// The flag for the consistency level of writes (W).
 #[derive(clap::Args, Debug)]
 pub(crate) struct WriteLevel {
     /// Durable copies to wait for: one, quorum, all or a number [default: the keyspace's]
@@ -51,7 +51,7 @@ pub(crate) struct WriteLevel {
     pub(crate) w: Option<Level>,
 }
 
-/// The read level, R.
+/// The flag for the consistency level of reads (R).
 #[derive(clap::Args, Debug)]
 pub(crate) struct ReadLevel {
     /// Replica replies to wait for: one, quorum, all or a number [default: the keyspace's]

@@ -25,7 +25,7 @@ Press q or Ctrl-C to quit. If the output is not a terminal, it prints once and e
 const ENDS: [u8; 3] = [b'q', 3, 4];
 /// Timeout of one poll for a key press.
 const KEY_WITHIN: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-/// The bars of the sparkline, by height.
+/// The characters that draw the bars of a sparkline, from lowest to highest.
 const COLUMNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// The number of bars in the sparkline, which together cover the last 80 seconds.
 const COLUMNS_SHOWN: usize = 40;
@@ -132,7 +132,8 @@ impl Drop for Screen {
     }
 }
 
-/// Renders the screen in at most `rows` lines. Reachable members and idle cores are omitted first.
+/// Renders the `rondo top` screen in at most `rows` lines. If space is short, the lines of reachable members and idle
+/// CPU cores are omitted first.
 fn text_of(overview: &Value, rows: usize) -> String {
     let word = |place: &str| overview.pointer(place).and_then(Value::as_str).unwrap_or_default();
     let list = |name: &str| overview[name].as_array().cloned().unwrap_or_default();
@@ -170,7 +171,8 @@ fn text_of(overview: &Value, rows: usize) -> String {
         .fold(String::new(), |text, line| text + line + "\n")
 }
 
-/// Renders a heading and at most `room` lines. If `rows` do not fit, the last line counts the omitted ones.
+/// Renders `rows` as a table with a heading and at most `room` further lines. If not all rows fit, the last line says
+/// how many were omitted.
 fn some_lines_of(fields: &str, rows: &[Value], room: usize) -> Vec<String> {
     let shown = if rows.len() <= room { rows.len() } else { room.saturating_sub(1) };
     let mut lines = lines_of(&table_of(fields, &rows[..shown]));

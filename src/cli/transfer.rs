@@ -139,10 +139,10 @@ pub(super) fn find_keyspace(client: &Client, name: &str) -> Result<Keyspace, Fai
     })
 }
 
-/// The file in which a transfer keeps its position for `--resume`. It is removed when the transfer is complete.
+/// The file in which an import or export saves its progress for `--resume`. It is removed on completion.
 pub(super) struct ProgressFile {
     path: PathBuf,
-    /// Identifies the cluster, keyspace and options of the transfer. Resuming requires the same ones.
+    /// Identifies the cluster, keyspace and options of the import or export. A resumed run must use the same ones.
     job: String,
 }
 
@@ -161,7 +161,7 @@ impl ProgressFile {
         &self.path
     }
 
-    /// The saved position, or `None` if there is no file.
+    /// Reads the saved progress of an interrupted import or export. Returns `None` if there is no progress file.
     pub(super) fn load<T: DeserializeOwned>(&self) -> Result<Option<T>, Failure> {
         let unusable = |why: &dyn std::fmt::Display| {
             bad_input(format!("cannot resume from {}: {why}; omit --resume to start again", self.path.display()))
@@ -177,7 +177,7 @@ impl ProgressFile {
         Ok(Some(position))
     }
 
-    /// Replaces the file atomically.
+    /// Saves `position` as the progress of the import or export, replacing the progress file atomically.
     pub(super) fn save(&self, position: impl Serialize) -> io::Result<()> {
         let next = self.path.with_added_extension("next");
         std::fs::write(&next, serde_json::to_vec(&Saved { job: self.job.clone(), position })?)?;

@@ -30,7 +30,7 @@ pub(crate) enum UserCommand {
         /// The name of the user
         #[arg(value_parser = parse_user)]
         name: String,
-        /// Confirm the removal, although clients without a login may depend on it
+        /// Confirm the removal, even if it locks out clients that connect without a login
         #[arg(long)]
         yes: bool,
         #[command(flatten)]

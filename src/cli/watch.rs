@@ -132,14 +132,14 @@ fn key_json(key: &[u8], get: &Get) -> Value {
     object
 }
 
-/// Prints one JSON line. Standard output is flushed after each line, so a cursor is never saved before the lines that
-/// it covers are written.
+/// Prints one JSON line of `rondo watch`, and flushes standard output. The flush ensures that a saved resume cursor is
+/// never ahead of the printed changes.
 fn print(line: &Value) -> io::Result<()> {
     writeln!(io::stdout().lock(), "{line}")
 }
 
-/// Prints a retryable error so that the watch can continue. Returns any other error, and every error with `--once`, as
-/// a failure.
+/// Handles an error of `rondo watch`. A retryable error is only printed, and the watch continues. Any other error is
+/// returned as a failure, and so is every error if `--once` is set.
 fn report(error: &Error, arguments: &WatchArguments, client: &Client) -> Result<(), Failure> {
     if error.is_retryable() && !arguments.once {
         eprint_line(format!("rondo: changes may be delayed; trying again: {error}"));
@@ -166,7 +166,7 @@ fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Failure {
     bad_input(format!("cannot resume from {}: {reason}", file.display()))
 }
 
-/// Replaces the file atomically.
+/// Saves the change feed's resume cursor in `file`, replacing the file atomically.
 fn save_cursor(file: &Path, cursor: &FeedCursor) -> Result<(), Failure> {
     let next = file.with_added_extension("next");
     let written = File::create(&next).and_then(|mut out| {

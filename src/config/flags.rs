@@ -1,4 +1,5 @@
-//! The flags of `rondo serve`. They have the names of the settings in the file, and take precedence.
+//! The flags of `rondo serve`. Each has the same name as a setting in the configuration file, and overrides that
+//! setting.
 
 use std::ops::Not;
 use std::path::PathBuf;

@@ -139,7 +139,7 @@ pub(crate) fn parse_lifetime(said: &str) -> Result<Option<Duration>, String> {
     parse_ttl(said).map(|ttl| Some(ttl).filter(|ttl| *ttl != Duration::MAX))
 }
 
-/// The name of a level, as [`Level::from_str`](core::str::FromStr) parses it.
+/// Returns the name of a consistency level, in the form that [`Level::from_str`](core::str::FromStr) parses.
 pub(crate) fn level_word(level: Level) -> String {
     match level {
         Level::Default => "default".to_owned(),
@@ -150,7 +150,7 @@ pub(crate) fn level_word(level: Level) -> String {
     }
 }
 
-/// The name of a kind of quorum. The default is sloppy.
+/// Returns the name of a quorum kind: strict or sloppy. The default kind is sloppy.
 pub(crate) fn quorum_word(quorum: QuorumKind) -> &'static str {
     match quorum {
         QuorumKind::Strict => "strict",

@@ -36,7 +36,7 @@ pub(crate) struct Settings {
     pub(crate) http: ListenAt,
     /// How long a stopping node waits for requests in flight.
     pub(crate) drain_limit: Duration,
-    /// The schedule of automatic scrubs.
+    /// The schedule of automatic scrubs, which verify the checksums of all stored data.
     pub(crate) scrub: ScrubSchedule,
     /// All effective settings by name, including defaults.
     pub(crate) keys: keys::Keys,

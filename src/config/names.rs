@@ -44,14 +44,15 @@ pub(super) fn is_host_name(name: &str) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ListenAt {
     pub(crate) first: SocketAddr,
-    /// Other addresses to which the same host name resolves. They are bound too if this machine has them.
+    /// Further addresses to which the listener's host name resolves. The listener also binds those that belong to this
+    /// machine.
     pub(crate) beside: Vec<SocketAddr>,
 }
 
-/// Resolves a well-formed listen address. Returns `None` if the name does not currently resolve.
+/// Resolves a well-formed listen address. Returns `None` if its host name does not currently resolve.
 ///
-/// The name's first address is always used. Further ones are used only if they and the first are loopback addresses, so
-/// that the node is not exposed on addresses that the operator did not expect.
+/// The first resolved address is always used. If it is a loopback address, the name's other loopback addresses are used
+/// too. No others are used, so that the node is not exposed on addresses that the operator did not expect.
 pub(super) fn look_up_listener(address: &str) -> Option<ListenAt> {
     let mut found = look_up(address).ok()?.into_iter();
     let first = found.next()?;

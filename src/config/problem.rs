@@ -14,17 +14,18 @@ use super::keys::Keys;
 /// A problem and its remedy.
 pub(super) type Complaint = (String, String);
 
-/// All problems of a configuration, with the flags and the file text that locate them. Never empty when returned as an
-/// error.
+/// All problems found in a configuration. It also holds the flags and the file's text, to report where each problem is.
+/// It is never empty when returned as an error.
 #[derive(Debug)]
 pub(crate) struct Problems {
     flags: Table,
     file: PathBuf,
     text: String,
     told: Vec<String>,
-    /// True if none of the problems is in the configuration file, so that they count as a command-line usage error.
+    /// True if no problem is in the configuration file. The problems are then reported as a command-line usage error.
     pub(crate) is_usage: bool,
-    /// The number of transient problems, which may be gone at the next start without any change.
+    /// The number of transient configuration problems, such as a host name that does not resolve yet. They may
+    /// disappear by the next start.
     passing: usize,
 }
 
@@ -52,7 +53,7 @@ impl Problems {
         Some(said.try_into().expect("a flag has the type of its key"))
     }
 
-    /// Records a problem with a setting, such as `nodes`, or with a part of it, such as `nodes.0`.
+    /// Records a problem with the setting `key`. The key can also name an element of a list, such as `nodes.0`.
     pub(super) fn add(&mut self, key: &str, what: impl Display, remedy: impl Display) {
         let name = key.split('.').next().unwrap_or(key);
         if self.flags.contains_key(name) {
@@ -76,7 +77,8 @@ impl Problems {
         self.passing == self.told.len()
     }
 
-    /// Returns the value of `found`, or records its problem under `key`.
+    /// Returns the value if `found` is `Ok`. Otherwise records the error as a problem with the setting `key`, and
+    /// returns `None`.
     pub(super) fn take<T>(&mut self, key: &str, found: Result<T, Complaint>) -> Option<T> {
         found.map_err(|(what, remedy)| self.add(key, what, remedy)).ok()
     }
@@ -86,8 +88,8 @@ impl Problems {
         if self.told.is_empty() { Ok(value) } else { Err(self) }
     }
 
-    /// If the file is not valid TOML, describes the first look-alike or invisible character in the line at `offset`, as
-    /// a hint for the parse error.
+    /// Gives a hint for a TOML syntax error. Describes the first invisible or look-alike Unicode character in the line
+    /// that contains the byte `offset`. Returns `None` if there is none, or if the file is valid TOML.
     fn odd_character_near(&self, offset: usize) -> Option<String> {
         DeTable::parse(&self.text).err()?;
         let (before, after) = self.text.split_at_checked(offset)?;
@@ -102,7 +104,7 @@ impl Problems {
         self.is_usage = false;
     }
 
-    /// The byte offset of the value of `key` in the text.
+    /// Returns the byte offset of the value of the setting `key` in the configuration file.
     fn offset_of(&self, key: &str) -> Option<usize> {
         let root = DeTable::parse(&self.text).ok()?.into_inner();
         let mut value = &Spanned::new(0..0, DeValue::Table(root));

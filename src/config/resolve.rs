@@ -140,8 +140,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// The per-shard rate limit for bulk fills (copying whole ranges to an empty replica), in bytes per second. If no fill
-/// rate is configured, a non-default repair rate applies to fills too.
+/// Returns the per-shard rate limit for fills (copying whole ranges to an empty replica), in bytes per second. If the
+/// operator has changed the repair rate but set no fill rate, the repair rate applies to fills too.
 fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     let (repair, shards) = (keys.repair_mib_per_second.unsigned_abs() << 20, u64::from(shards.get()));
     let rate = match keys.fill_mib_per_second.unsigned_abs() << 20 {
@@ -152,7 +152,8 @@ fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     NonZeroU64::new(rate).unwrap_or(NonZeroU64::MIN)
 }
 
-/// The effective settings: the given ones, completed with the values chosen for the others.
+/// Returns the effective settings: `keys`, with the automatically chosen values filled in for settings that the user
+/// omitted.
 fn in_force(keys: Keys, node: &NodeConfig) -> Keys {
     Keys {
         data: Some(node.data.display().to_string()),
@@ -288,7 +289,8 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     (NonZeroU16::new(count).expect("clamped to at least 1"), cores)
 }
 
-/// Checks that each listener has its own address, and that non-loopback addresses are allowed.
+/// Checks that no two listeners share an address. Also checks that non-loopback addresses are used only with a cluster
+/// key or `--insecure-no-auth`.
 fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Problems) {
     let has_cluster_key = keys.cluster_key_file.as_ref().is_some_and(|file| !file.is_empty());
     for (index, (key, ListenAt { first: address, .. })) in places.iter().enumerate() {
@@ -348,8 +350,8 @@ fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
     }
 }
 
-/// Divides memory among the caches and filters. If neither shards nor memory are configured, a machine with little
-/// memory gets fewer shards than it has cores.
+/// Divides the node's memory among its caches and filters. On a machine with little memory, also reduces the default
+/// number of shards, unless the user has configured shards or memory.
 fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     let settings = [keys.memory_mib, keys.cache_mib, keys.filter_mib].map(|mib| Some((mib? as usize) << 20));
     if let (Some(memory), [None, None, None], None, None) = (machine.memory, settings, keys.shards, &keys.cores) {

@@ -43,7 +43,7 @@ Examples:
 pub(crate) struct DevArguments {
     #[command(subcommand)]
     command: Option<DevCommand>,
-    /// Number of nodes, 1 to 16 [default: as many as --data holds, or 3]
+    /// Number of nodes, 1 to 16 [default: the number of nodes that have data in --data, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(DEV_NODES_MAX)))]
     nodes: Option<u16>,
     /// Shards per node; with more than one, nodes share the cores
@@ -160,7 +160,8 @@ fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Fai
     Ok(reasons.iter().find_map(|place| status.pointer(place)?.as_str()).map(str::to_owned))
 }
 
-/// Waits for a signal, and reports nodes that exit. Also returns when the last node has left the cluster.
+/// Waits for a termination signal, and meanwhile reports node processes that exit. Also returns when the last node has
+/// left the cluster.
 fn stay(children: &mut Vec<Child>, stop: &flume::Receiver<&'static str>) {
     let mut has_left = false;
     while !(has_left && children.is_empty()) && stop.recv_timeout(SUPERVISOR_INTERVAL).is_err() {

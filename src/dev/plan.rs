@@ -43,14 +43,14 @@ pub(super) struct PlannedNode {
 const NODES_DEFAULT: u16 = 3;
 /// The name of the admin socket in a node's data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
-/// The distance between the first ports of two consecutive nodes.
+/// The difference between the client port numbers of two consecutive nodes of `rondo dev`.
 const PORTS_APART: u16 = 10;
 /// How many bytes of its log are shown when a node fails to start.
 const LOG_TAIL_BYTES: usize = 2000;
 
 impl Plan {
-    /// Plans the nodes to run: those that have data in the directory and have not left their cluster, or a new set if
-    /// the directory holds no node data.
+    /// Plans the nodes that `rondo dev` runs. If the directory already holds node data, plans those nodes again, except
+    /// any that left the cluster. Otherwise plans a new set of nodes.
     pub(super) fn new(arguments: &DevArguments, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(&arguments.data);
         if kept.is_empty() {
@@ -73,7 +73,8 @@ impl Plan {
         }
     }
 
-    /// Plans the nodes with these numbers, and spreads them over the `usable` cores.
+    /// Plans one node of `rondo dev` for each node number in `numbers`, and spreads the nodes over the `usable` CPU
+    /// cores.
     fn lay_out(arguments: &DevArguments, numbers: &[u16], usable: &[usize]) -> Result<Plan, Failure> {
         let shards = arguments.shards;
         if usize::from(shards) > usable.len() {
@@ -118,8 +119,8 @@ impl Plan {
         Ok(Plan { directory, nodes })
     }
 
-    /// Plans the nodes for `rondo dev add`: those already running in `directory`, followed by the node to start. That
-    /// is a stopped node added earlier, if there is one, and otherwise a new node.
+    /// Plans the nodes for `rondo dev add`. The plan lists the nodes already running in `directory`, and then the node
+    /// to start. If a previously added node is stopped, that node is restarted; otherwise a new node is created.
     pub(super) fn of_running(directory: &Path, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(directory);
         let settings_of = |number: &u16| {
@@ -258,8 +259,8 @@ impl PlannedNode {
     }
 }
 
-/// Returns the Redis port of the node at `index`. With the default base port, the nodes use consecutive ports from the
-/// standard Redis port on. Otherwise each uses the port after its REST port, or `None` if that exceeds 65535.
+/// Returns the Redis port of the `rondo dev` node at `index`. With the default base port, it is the standard Redis port
+/// plus `index`. Otherwise it is the node's REST port plus one, or `None` if that exceeds 65535.
 fn redis_port(base_port: u16, index: u16) -> Option<u16> {
     if base_port == CLIENT_PORT {
         Some(REDIS_PORT + index)

@@ -36,7 +36,7 @@ impl RefusedLogins {
         }
     }
 
-    /// Logs how many refusals were suppressed since the last call.
+    /// Logs how many refused logins the rate limit has kept out of the audit log since the last call.
     pub(super) fn log_suppressed(&self) {
         let untold = std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).untold);
         if 0 < untold {
@@ -46,7 +46,7 @@ impl RefusedLogins {
 }
 
 impl RefusalCount {
-    /// Counts a refusal, and returns true if it is to be logged.
+    /// Counts a refused login. Returns true if the rate limit allows logging it.
     fn count(&mut self, now: Instant) -> bool {
         if self.since.is_none_or(|since| Duration::from_secs(1) <= now - since) {
             (self.since, self.lines) = (Some(now), 0);

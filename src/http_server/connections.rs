@@ -1,9 +1,10 @@
-//! Accepts, serves and closes the connections of an HTTP port. Every new connection is accepted, so that a flood of
-//! connections cannot lock out a health probe.
+//! Accepts, serves and closes the connections of an HTTP port. A full port accepts a new connection and evicts an
+//! existing one, so that a flood of connections cannot lock out a health probe.
 //!
-//! HTTP has no handshake that identifies a client, so all connections, even idle ones, count as pending. At the limit,
+//! Other ports limit only their *pending* connections, which have not finished the handshake. HTTP has no handshake
+//! that identifies a client, so all its connections count as pending, even idle ones. At the limit,
 //! [`PendingConnections`] selects one to evict. An evicted connection still gets the response to its current request,
-//! unless too many evicted connections are already waiting.
+//! unless too many evicted connections are already waiting for theirs.
 //!
 //! The first byte of a connection shows whether it uses TLS. An incomplete TLS handshake has the same limits as an
 //! incomplete request.
@@ -87,8 +88,9 @@ impl HangUp {
     }
 }
 
-/// Serves HTTP connections until `closing` completes. Then waits until all requests are answered and their clients have
-/// read the responses or stalled. `evicted` counts the connections evicted at the connection limit.
+/// Serves HTTP connections until `closing` completes. Then waits until every request is answered, and each client has
+/// either read its response or stopped reading. `evicted` counts the connections that were closed because of the
+/// connection limit.
 pub(crate) async fn serve(
     listeners: Vec<Listener>,
     routes: Router,

@@ -55,7 +55,8 @@ pub(crate) struct HttpEntrance {
     anonymous_clients: Arc<AnonymousClients>,
     lifecycle: Arc<Lifecycle>,
     data: PathBuf,
-    /// True if anonymous access, where the cluster allows it, extends to other machines.
+    /// True if clients on other machines may connect without a login, provided that the cluster allows anonymous
+    /// access.
     is_open: bool,
     keyring: Keyring,
     stored: Mutex<Option<(Instant, Arc<Access>)>>,
@@ -113,7 +114,8 @@ impl HttpEntrance {
         }
     }
 
-    /// Authenticates a request. Logs a refusal, and records clients without a login.
+    /// Authenticates an HTTP request. A refused login is written to the audit log, and a client that sends no login is
+    /// added to the list of anonymous clients.
     pub(crate) fn admit(&self, head: &Parts) -> Result<Caller, LoginError> {
         let caller = self.identify(head).inspect_err(|error| self.log_refusal(head, *error))?;
         if let (Some(Principal::Anonymous), Arrival::Network { from, .. }) = (caller.principal, caller.arrival)
@@ -125,8 +127,8 @@ impl HttpEntrance {
         Ok(caller)
     }
 
-    /// Authenticates a health probe, which is answered whether or not that succeeds. Probes need no login, so only
-    /// wrong credentials are logged.
+    /// Identifies the caller of a health probe, or returns `None`. The probe is answered in either case. Wrong
+    /// credentials are logged as a refused login, but missing ones are not, because probes need no login.
     pub(crate) fn admit_probe(&self, head: &Parts) -> Option<Caller> {
         let has_login = credentials(&head.headers).is_some();
         if has_login { self.admit(head).ok() } else { self.identify(head).ok() }
@@ -182,7 +184,7 @@ impl HttpEntrance {
         self.is_open && self.with_access(|access| access.allows_anonymous)
     }
 
-    /// Logs how many refused logins were suppressed. Call it every few seconds.
+    /// Logs how many refused logins the rate limit has kept out of the audit log. Call it every few seconds.
     pub(crate) fn log_suppressed_refusals(&self) {
         self.refused.log_suppressed();
     }

@@ -1,8 +1,8 @@
-//! Counts the bytes of one HTTP connection, and limits how many it reads each time it is polled (one turn).
+//! Counts the bytes of one HTTP connection, and limits how many it reads in one turn, that is, each time it is polled.
 //!
-//! HTTP/2 moves all received data into its own buffers, up to its flow-control window, before any request handler can
-//! account for it. So a connection yields after [`HTTP_TURN_BYTES`]. The rest stays in the kernel until the handlers
-//! have consumed or dropped the bytes already read.
+//! The HTTP/2 library buffers all received data, up to the flow-control window, before a request handler can count it
+//! against the memory budget. To bound that memory, a connection yields after reading [`HTTP_TURN_BYTES`]. Further data
+//! stays in the kernel until the handlers have consumed or dropped the bytes already read.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -27,7 +27,7 @@ pub(super) struct Metered<S> {
 }
 
 impl Traffic {
-    /// Resets the read allowance, and polls the connection that owns the metered stream.
+    /// Polls an HTTP connection once, after resetting the count of bytes that it has read in the current poll.
     pub(super) fn poll_turn<F: Future>(&self, connection: Pin<&mut F>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.read_in_turn.store(0, Ordering::Relaxed);
         connection.poll(cx)

@@ -35,7 +35,8 @@ pub(crate) struct BackupOrder {
     to: Location,
     /// Back up only this keyspace.
     pub(super) keyspace: Option<String>,
-    /// The parent of the incremental backup. By default the newest backup, if it is suitable.
+    /// The ID of the earlier backup on which this incremental backup builds. The default is the newest backup, if it is
+    /// suitable.
     pub(super) parent: Option<String>,
     /// Force a full backup.
     #[serde(default)]

@@ -4,11 +4,11 @@ use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
 
 use super::BackupOrder;
 
-/// The base of the next backup: a parent chain, or none.
+/// What the next backup builds on: a chain of earlier backups if it is incremental, or nothing if it is a full backup.
 pub(super) enum Base {
     Increment(Box<Chain>),
-    /// A full backup. Holds the reason why no incremental backup was possible, or `None` if the full backup was
-    /// requested, is due, or is the first.
+    /// The next backup is a full one. If an incremental backup was intended but is impossible, this holds the reason.
+    /// It holds `None` if a full backup was requested, is due, or is the first backup.
     Full(Option<String>),
 }
 
@@ -21,7 +21,8 @@ pub(super) struct NextBackup<'a> {
 }
 
 impl NextBackup<'_> {
-    /// Refuses an explicitly requested parent if its manifest shows that it is unsuitable. Reads no other file.
+    /// Fails if the user named a parent for the incremental backup, and that parent's manifest shows it to be
+    /// unsuitable. Reads only the manifest.
     pub(super) fn check_named_parent(&self) -> Result<(), BackupError> {
         let Some(id) = &self.order.parent else { return Ok(()) };
         self.why_unfit(&self.repository.manifest(id)?).map_or(Ok(()), |why| Err(refusal(id, &why)))
@@ -52,7 +53,8 @@ impl NextBackup<'_> {
         self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
     }
 
-    /// True if a full backup should follow `chain`. An interrupted full backup is resumed, not restarted.
+    /// True if the next backup should be a full one instead of extending `chain`. False if `chain` is itself an
+    /// interrupted full backup, which is resumed instead of restarted.
     fn wants_full_after(&self, chain: &Chain) -> bool {
         let age = self.manifest.created_unix.saturating_sub(chain.links()[0].created_unix);
         let is_wanted = self.order.full || self.order.full_after_seconds.is_some_and(|most| most <= age);

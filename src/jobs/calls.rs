@@ -18,24 +18,29 @@ use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
 
-/// The kinds of call. The numbers are part of the wire format.
+/// The kinds of remote call that a job can make to another node. The numbers are part of the wire format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u16)]
 pub(crate) enum CallKind {
-    /// Starts a backup. Takes `{"order", "common"}`, returns `{"job"}`.
+    /// Starts a backup job on the called node. The JSON request holds the backup's parameters (`order`) and the cluster
+    /// backup's name (`common`). The response holds the job's ID (`job`).
     Backup = 1,
-    /// Takes `{"job"}`, returns the job's state as in `/admin/jobs`.
+    /// Returns the state of a job, in the same JSON as `/admin/jobs`. The request holds the job's ID in the field
+    /// `job`.
     ShowJob = 2,
-    /// Cancels a job. Takes `{"job"}`.
+    /// Cancels a job on the called node. The JSON request holds the job's ID in the field `job`.
     CancelJob = 3,
-    /// Takes `{}`, returns the node's encryption state as a [`KeyReport`].
+    /// Returns the called node's encryption state as a [`KeyReport`]. The request is an empty JSON object.
     Keys = 4,
-    /// Checks that the node can write backups to a location. Takes `{"to"}`, returns `{}`.
+    /// Checks that the called node can write backups to the location in the request's field `to`. The response is an
+    /// empty JSON object.
     CheckTarget = 5,
-    /// Merges the caller's `BackupRecord` (the times of the last backups) into the node's own. Returns `{"record",
-    /// "is_busy", "now"}`.
+    /// Merges the caller's `BackupRecord` (the times of the last backups) into the called node's own. The response
+    /// holds the merged record (`record`), whether that node is coordinating a backup (`is_busy`), and its clock
+    /// (`now`).
     BackupRecord = 6,
-    /// Starts a job that removes expired backups. Takes a `PruneOrder`, returns `{"job"}`.
+    /// Starts a job that removes expired backups. The request is a `PruneOrder`, and the response holds the job's ID in
+    /// the field `job`.
     Prune = 7,
 }
 

@@ -22,7 +22,7 @@ use super::{BackupOrder, Ended, Job, JobState, NotBegun, backup, unix_millis};
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 
-/// A cluster backup request, validated as far as one node can.
+/// A request to back up the whole cluster, after the checks that the coordinating node can make on its own.
 pub(super) struct Plan {
     order: BackupOrder,
     common: String,
@@ -118,7 +118,7 @@ struct Running {
     node: NodeId,
     job: Value,
     heard_at: Instant,
-    /// The last reported progress, and when it changed.
+    /// The progress that the member's backup job last reported, and the time at which that progress last changed.
     progress: (Value, Instant),
     shown: Arc<JobProgress>,
 }
@@ -153,7 +153,7 @@ impl Running {
     }
 }
 
-/// The epoch in which a backup was made.
+/// Returns the topology epoch in which a member's backup was made, or `None` if it is unknown.
 fn epoch_of(part: &Part) -> Option<u64> {
     part.as_ref().ok()?["epoch"].as_u64()
 }
@@ -167,7 +167,7 @@ fn is_well(part: &Part) -> bool {
     }
 }
 
-/// Determines which keys the members' backups cover, and the result of the job.
+/// Computes the final result of a cluster backup job, including which keys the members' backups cover.
 fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> Ended {
     let name = |node: &NodeId| view.ring.node(*node).map_or_else(|| node.to_string(), |node| node.name.clone());
     let made = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().ok()?)));

@@ -15,22 +15,22 @@ use rondo_protocol::wire::request::Level;
 use rondo_storage::backup::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember};
 use serde::Serialize;
 
-/// The gaps in a set of backups, according to their manifests.
+/// Describes which keys may be missing from a set of backups, according to their manifests.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Coverage {
-    /// Backups from older versions, which do not record the keys that they cover.
+    /// The backups made by older versions of rondo, whose manifests do not record which keys they cover.
     pub(crate) unknown: Vec<String>,
-    /// Replicas without a usable backup.
+    /// The names of the replica nodes for which the set contains no usable backup.
     pub(crate) absent: BTreeSet<String>,
     /// The keyspaces in which keys may be missing from the backups.
     pub(crate) gaps: Vec<Gap>,
 }
 
-/// Keys of a keyspace that may be missing.
+/// The part of a keyspace whose keys may be missing from a set of backups.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Gap {
     pub(crate) keyspace: String,
-    /// The number of affected virtual nodes.
+    /// The number of virtual nodes whose keys may be missing from the backups.
     pub(crate) vnodes: usize,
     pub(crate) of: usize,
 }
@@ -116,8 +116,8 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Determines which keys may be missing from a set of backups, judged against the latest ring that they record. Each
-/// manifest must be the newest of its chain of incremental backups.
+/// Determines which keys may be missing from a set of backups, by comparing them with the newest hash ring recorded in
+/// their manifests. For a chain of incremental backups, pass only the newest manifest.
 pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>) -> Coverage {
     let mut coverage = Coverage::default();
     let (mut sources, mut unknown) = (Vec::new(), BTreeSet::new());
@@ -180,7 +180,8 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
 }
 
 impl Coverage {
-    /// Whether the backups hold every write acknowledged at its keyspace's default W. `None` if unknown.
+    /// Returns whether the backups hold every write that was acknowledged at its keyspace's default write consistency
+    /// level. Returns `None` if that is unknown.
     pub(crate) fn is_whole(&self) -> Option<bool> {
         if self.gaps.is_empty() && !self.unknown.is_empty() { None } else { Some(self.gaps.is_empty()) }
     }
@@ -226,8 +227,8 @@ impl Coverage {
 pub(crate) mod tests {
     use super::*;
 
-    /// Builds the manifest of a backup of `node`, in a ring of the space-separated `members` that assigns virtual nodes
-    /// round-robin.
+    /// Builds a backup manifest of `node` for tests. `members` lists the cluster's node names, separated by spaces.
+    /// Virtual nodes are assigned to them round-robin.
     pub(crate) fn backup(node: &str, epoch: u64, members: &str, copies: u8) -> BackupManifest {
         let nodes: Vec<RingNode> = members.split(' ').map(|name| RingNode::new(name, name)).collect();
         let ring = Ring::lay_out(VNodeBits::new(4).expect("a number of bits"), nodes).expect("a ring");

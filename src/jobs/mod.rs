@@ -212,8 +212,8 @@ impl Jobs {
 /// The nice value of the backup and scrub threads, which read all files. It gives client requests priority over them.
 const NICE: i32 = 10;
 
-/// Runs a checkpoint on every shard, and returns each shard's state after the checkpoint, in shard order. Returns fewer
-/// states than shards if the job is cancelled or the node stops.
+/// Makes every shard write a checkpoint before a job starts, and returns each shard's resulting state, in shard order.
+/// The list is incomplete if the job is cancelled or the node stops.
 fn after_checkpoint(lifecycle: &Lifecycle, job: &Job) -> Vec<JobStart> {
     let (begun, starts) = flume::unbounded();
     lifecycle.with_node(|node| {

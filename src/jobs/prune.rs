@@ -1,4 +1,4 @@
-//! The job that removes backups whose retention period in the backup schedule has passed.
+//! The job that removes backups that are older than the backup schedule's retention period.
 
 use std::sync::Arc;
 

@@ -63,7 +63,7 @@ fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> 
     Ok(RepairCommand::Compare { copies, source: Some(peer.node) })
 }
 
-/// Starts the comparison on all shards, and waits until it ends.
+/// Runs a repair job: makes all shards compare their data with the other replicas, and waits until they finish.
 pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> Ended {
     let began = Instant::now();
     let ask = |order| lifecycle.with_node(|node: &Node| node.repair(order)).flatten();

@@ -41,7 +41,8 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     Ok(Plan { rest_times: rest_times(share), shards, data, keyring })
 }
 
-/// Runs the scrub. It starts with a checkpoint, so that almost all data is in the stores and not only in the log.
+/// Runs a scrub, which verifies the checksums of the node's data. It starts with a checkpoint, which moves almost all
+/// recent writes from the write-ahead log into the shards' stores.
 pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let mut found = Scrubbed::default();
     check_identity(&plan, &mut found);

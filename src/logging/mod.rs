@@ -1,9 +1,10 @@
-//! The log on standard error: its format and its levels, which can change while the node runs.
+//! Logging to standard error: the format of the lines, and the log levels, which can change while the node runs.
 //!
-//! Each line names its *area*, the module that wrote it, such as `rondo_storage::checkpoint`. The level of an area
-//! includes all areas below it.
+//! Each line names its *area*, the Rust module that wrote it, such as `rondo_storage::checkpoint`. A log level that is
+//! set for a module also applies to its submodules.
 //!
-//! A long-running process, a node or `rondo dev`, writes its lines through a thread ([`writer`]): see [`begin`].
+//! Long-running processes (a node, or `rondo dev`) write their lines through a separate thread ([`writer`]), which
+//! [`begin`] starts.
 
 mod json;
 mod process;
@@ -20,7 +21,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
-/// The areas that can have a log level of their own.
+/// The top-level log targets (areas) for which a separate log level can be set.
 const AREAS: [&str; 5] = ["rondo", "audit", "rondo_driver", "rondo_shards", "rondo_storage"];
 
 /// The format of log lines.
@@ -37,7 +38,8 @@ pub(crate) enum LogFormat {
 #[derive(Clone, Debug)]
 pub(crate) struct LogLevels(reload::Handle<Targets, Registry>);
 
-/// Starts logging with `levels`, which [`parse`] has accepted. Call it once, after [`begin`].
+/// Starts logging with the log levels in `levels`, which must be valid according to [`parse`]. Call it once, after
+/// [`begin`] has started the writer threads.
 pub(crate) fn start(levels: &str, format: LogFormat) -> LogLevels {
     let (filter, handle) = reload::Layer::new(parse(levels).unwrap_or_default());
     let lines = fmt::layer().with_writer(|| process::Lines);
@@ -51,12 +53,12 @@ pub(crate) fn start(levels: &str, format: LogFormat) -> LogLevels {
 }
 
 impl LogLevels {
-    /// The current levels, in the syntax of the configuration file.
+    /// Returns the current log levels, in the syntax of the configuration file.
     pub(crate) fn in_force(&self) -> String {
         self.0.with_current(Targets::to_string).unwrap_or_default()
     }
 
-    /// Replaces the levels until the next change or restart. Fails if `levels` is invalid.
+    /// Replaces the log levels until the next change or restart. Fails if `levels` is invalid.
     pub(crate) fn change(&self, levels: &str) -> Result<(), String> {
         let (new, before) = (parse(levels)?, self.in_force());
         self.0.reload(new).map_err(|error| error.to_string())?;
@@ -76,7 +78,7 @@ pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
     }
 }
 
-/// The advice to show when [`parse`] fails.
+/// Returns the advice to show when [`parse`] rejects a log level setting.
 pub(crate) fn remedy() -> String {
     format!(
         "use error, warn, info, debug, trace or off, or several by area as in info,rondo_storage=debug; areas \

@@ -1,5 +1,5 @@
-//! Standard error and output of a long-running process: log lines, messages and panics, each stream through one writer
-//! thread.
+//! Writes the log lines, messages and panics of a long-running process. Standard error and standard output each have
+//! their own writer thread.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::Display;
@@ -56,7 +56,7 @@ pub(crate) fn flush() {
     [&STDOUT, &STDERR].into_iter().filter_map(OnceLock::get).for_each(|writer| writer.flush(LOG_TAKEN_WITHIN));
 }
 
-/// The number of log lines dropped since the start, because they were not read in time.
+/// The number of log lines dropped since the process started, because the reader of standard error was too slow.
 pub(crate) fn dropped_lines() -> u64 {
     STDERR.get().map_or(0, LineWriter::dropped_lines)
 }

@@ -31,15 +31,16 @@ struct Counts {
 
 #[derive(Debug)]
 enum Entry {
-    /// One or more complete lines, with the total number of lines dropped before they were queued.
+    /// One or more complete log lines. `dropped_before` is the total number of lines that had been dropped when this
+    /// entry was queued.
     Line { text: Vec<u8>, dropped_before: u64 },
     /// A flush marker. The writer thread drops the sender once everything queued before it is written.
     Flush(Sender<()>),
 }
 
 impl LineWriter {
-    /// Starts the thread, which writes to `output`. `notice` builds the line that replaces a given number of dropped
-    /// lines.
+    /// Starts the thread that writes queued lines to `output`. After lines were dropped, it calls `notice` with their
+    /// number, and writes the returned message in their place.
     pub(super) fn start(output: File, notice: impl Fn(u64) -> String + Send + 'static) -> io::Result<LineWriter> {
         let (entries, queue) = flume::bounded(LOG_LINES_WAITING_MAX);
         let counts = Arc::<Counts>::default();
@@ -81,7 +82,7 @@ struct WriterThread<N> {
     output: File,
     notice: N,
     counts: Arc<Counts>,
-    /// The number of dropped lines that notices have already reported.
+    /// The number of dropped log lines that have already been reported by a notice in the output.
     told: u64,
 }
 

@@ -37,15 +37,15 @@ impl Kind {
 
 type ReadShard = fn(&ShardStatus) -> u64;
 
-/// The source of a family's samples.
+/// Specifies how the samples of a metric family are read.
 pub(super) enum Read {
     Shard(ReadShard),
-    /// One sample per shard and label value. Holds the label's name, and a fixed list of its values, each with the
-    /// function that reads it.
+    /// A metric with one extra label, which has a sample for each shard and label value. The first field is the label's
+    /// name. The second lists each label value with the function that reads its sample.
     Words(&'static str, &'static [(&'static str, ReadShard)]),
     /// One sample for the whole node.
     Node(fn(&Scrape<'_>) -> f64),
-    /// Any number of samples. Holds the label names, and the function that writes the samples.
+    /// A metric with any number of samples. The fields are the label names, and the function that writes the samples.
     Each(&'static [&'static str], fn(&Scrape<'_>, &mut Samples<'_>)),
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Samples<'a> {
 }
 
 impl Family {
-    /// The label names, each with its possible values if they are a fixed list.
+    /// Returns the metric's label names. Each comes with its possible values, if those are a fixed list.
     pub(super) fn labels(&self) -> Vec<(&'static str, Vec<&'static str>)> {
         match &self.read {
             Read::Shard(_) => vec![("shard", Vec::new())],

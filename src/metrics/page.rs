@@ -1,4 +1,4 @@
-//! Generates `docs/metrics.md` from the catalogue.
+//! Generates `docs/metrics.md` from the list of all metrics.
 
 use std::fmt::Write;
 
@@ -27,7 +27,7 @@ fn row(family: &Family) -> String {
     format!("| `{name}` | {} | {} | {labels} | {help} |\n", kind.word(), unit(name))
 }
 
-/// Derives the unit from the suffix of the name.
+/// Returns the unit of a metric, which it derives from the suffix of the metric's name.
 fn unit(name: &str) -> &'static str {
     let name = name.strip_suffix("_total").unwrap_or(name);
     ["seconds", "bytes"].into_iter().find(|unit| name.ends_with(unit)).unwrap_or("")

@@ -1,4 +1,5 @@
-//! The operating system's statistics of this process. Scrapes read them; shards never do.
+//! Reads the operating system's statistics of this process. This happens during metrics scrapes, and never on a shard's
+//! thread.
 
 use std::fs;
 use std::path::Path;
@@ -74,7 +75,8 @@ pub(crate) fn shard_threads() -> Vec<ShardThread> {
     found
 }
 
-/// Reads a thread in `/proc/self/task`. `None` if it does not work for a shard, or has ended meanwhile.
+/// Reads the CPU time of one thread from its directory under `/proc/self/task`. Returns `None` if the thread does not
+/// belong to a shard, or has exited.
 fn shard_thread(thread: &Path) -> Option<ShardThread> {
     let name = fs::read_to_string(thread.join("comm")).ok()?;
     let (work, shard) = name.trim_end().split_once('-')?;

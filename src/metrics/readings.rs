@@ -107,7 +107,7 @@ fn outcome_word(outcome: Outcome) -> &'static str {
     }
 }
 
-/// The label value of a refusal: the same as the client's error kind.
+/// Returns the metric label value for a refused request. It is the same as the error kind that the client reports.
 pub(crate) fn refusal_word(refusal: Refusal) -> &'static str {
     Error::Refused { refusal, retry_after: None }.kind()
 }

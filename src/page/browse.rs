@@ -28,8 +28,8 @@ pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Re
     client.get(&query.key, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)
 }
 
-/// Formats a key's values as JSON: the first bytes of each value, with its size and expiry time. A get returns only the
-/// earliest expiry time of several siblings, so the individual times come from `holdings`, the replicas' objects.
+/// Formats a key's values as JSON: the first bytes of each value, with its size and expiry time. The expiry times are
+/// taken from the replicas' stored objects (`holdings`), because the get result `found` has only the earliest one.
 pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Value {
     let objects = holdings.iter().filter_map(|holding| match &holding.answer {
         Some(FetchAnswer::Object(object)) => Some(object),
@@ -46,7 +46,8 @@ pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Valu
     set_bytes(json!({ "values": found.values.iter().map(value_json).collect::<Vec<_>>() }), "key", key)
 }
 
-/// Returns a hash that identifies a value, because responses may contain only the value's first bytes.
+/// Returns a hash that identifies a value. The admin port's responses need it, because they may contain only the first
+/// bytes of each value.
 pub(crate) fn value_digest(value: &[u8]) -> String {
     format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
 }

@@ -30,7 +30,7 @@ pub(super) struct Event {
 pub(super) const ANSWERS: &str = "answers";
 
 impl Events {
-    /// Records an event for each state that has changed since the last call.
+    /// Records an event for each node or job whose state has changed since the last call.
     pub(super) fn look(&mut self, status: &NodeStatus, jobs: &Value) {
         let members = status.peers.iter().map(|peer| (peer.name.clone(), state_of_peer(status, peer)));
         let members = members.chain([(status.name.clone(), own_state(status))]);

@@ -16,7 +16,7 @@ pub(super) struct History {
     before: Option<(Instant, Counted)>,
     /// The recent samples, oldest first.
     pub(super) samples: VecDeque<Sample>,
-    /// The load of each core during the last interval, in shard order.
+    /// The load of each shard's CPU core during the last sampling interval, in shard order.
     pub(super) cores: Vec<CoreLoad>,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct History {
 pub(super) struct Sample {
     pub(super) reads_per_second: f64,
     pub(super) writes_per_second: f64,
-    /// Requests that the cluster refused, or whose outcome is unknown.
+    /// The number of requests per second that the cluster refused, or whose outcome is unknown.
     pub(super) failed_per_second: f64,
     pub(super) read_latency: Percentiles,
     pub(super) write_latency: Percentiles,
@@ -39,7 +39,7 @@ pub(super) type Percentiles = Option<[Duration; 3]>;
 pub(super) struct CoreLoad {
     /// The fraction of the interval during which the core's executor thread was busy, from 0 to 1.
     pub(super) load: f64,
-    /// Requests of the clients that are connected to this shard.
+    /// The number of requests per second from the clients that are connected to this shard.
     pub(super) requests_per_second: f64,
 }
 
@@ -51,7 +51,7 @@ struct Counted {
     failed: u64,
     read_latency: Histogram,
     write_latency: Histogram,
-    /// The requests and the CPU time of each shard.
+    /// For each shard, the total number of requests and the total CPU time.
     shards: Vec<(u64, Duration)>,
 }
 
@@ -129,7 +129,8 @@ impl Counted {
     }
 }
 
-/// The percentiles of the requests recorded between `before` and `now`.
+/// Returns the latency percentiles of the requests that were recorded between the histogram snapshots `before` and
+/// `now`.
 fn percentiles(now: &Histogram, before: &Histogram) -> Percentiles {
     let new = now.cumulative().zip(before.cumulative()).map(|((end, now), (_, before))| (end, now - before));
     let new: Vec<(Option<Duration>, u64)> = new.collect();
@@ -137,7 +138,8 @@ fn percentiles(now: &Histogram, before: &Histogram) -> Percentiles {
     (0 < all).then(|| [0.5, 0.99, 0.999].map(|share| within(&new, share * all as f64)))
 }
 
-/// The latency at rank `wanted`, interpolated linearly within its bucket.
+/// Returns the latency of the `wanted`-th fastest request in a cumulative histogram, interpolating linearly within its
+/// bucket.
 fn within(cumulative: &[(Option<Duration>, u64)], wanted: f64) -> Duration {
     let (mut start, mut below) = (Duration::ZERO, 0);
     for &(end, count) in cumulative {

@@ -41,8 +41,8 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
     include_str!("page.html").replace("{css}", include_str!("page.css")).replace("{js}", &SCRIPTS.concat())
 });
 
-/// Returns the HTML page. It displays names and keys that clients have chosen, so its content security policy allows
-/// only its own scripts, by a nonce that is new for each response.
+/// Returns the HTML of the admin web page. The page displays names and keys chosen by clients, which could contain
+/// scripts. Its content security policy therefore allows only scripts that carry this response's nonce.
 pub(crate) fn page() -> impl IntoResponse {
     let word = || RandomState::new().build_hasher().finish();
     let nonce = format!("{:016x}{:016x}", word(), word());

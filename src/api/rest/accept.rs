@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, header};
 
-/// True if the client prefers JSON to the bytes of a value. With equal preference it gets the bytes.
+/// True if the `Accept` header prefers a JSON response to the raw bytes of the value. False if it ranks both equally.
 pub(super) fn prefers_json(headers: &HeaderMap) -> bool {
     let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|ranges| ranges.to_str().ok());
     let ranges: Vec<Range<'_>> = accepted.flat_map(|ranges| ranges.split(',')).map(Range::of).collect();

@@ -22,7 +22,7 @@ pub(super) struct Parameters {
     pub(super) ttl: Option<Duration>,
     /// The timeout of the request.
     pub(super) timeout: Duration,
-    /// How long a read of one key waits for a change.
+    /// The long-poll timeout: how long a read of one key waits for that key to change.
     pub(super) wait: Option<Duration>,
 }
 

@@ -35,7 +35,7 @@ struct Batch {
     operations: Operations,
 }
 
-/// The operations of a batch. Those beyond the limit are counted, but not decoded.
+/// The operations of a REST batch request. Operations beyond the maximum batch size are counted, but not decoded.
 #[derive(Default, Debug)]
 struct Operations {
     decoded: Vec<WrittenOperation>,
@@ -114,7 +114,7 @@ fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail))
 }
 
-/// Parses the JSON. Also accepts UTF-16 and a byte-order mark, which PowerShell writes.
+/// Parses the JSON body of a batch request. Also accepts UTF-16 and a byte-order mark, which PowerShell writes.
 fn parse(body: &[u8]) -> Result<Batch, String> {
     let is_plain = !matches!(body, [0xef | 0xfe | 0xff | 0, ..] | [_, 0, ..]);
     if is_plain {

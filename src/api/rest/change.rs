@@ -1,4 +1,4 @@
-//! Conditional writes of registers.
+//! Conditional REST writes to registers, the keys that support compare-and-set.
 
 use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, StatusCode};
@@ -43,8 +43,9 @@ impl When {
         })
     }
 
-    /// Adjusts the precondition for `action` in `keyspace`. In a register keyspace, a put or delete that carries a
-    /// causal context applies only if the key is unchanged.
+    /// Returns the precondition to use for `action` in `keyspace`. In a keyspace of registers (compare-and-set keys), a
+    /// put or delete with a causal context is implicitly conditional. It applies only if the key has not changed since
+    /// that context was read.
     pub(super) fn of_action(self, action: &Action, client: &Client, keyspace: &[u8], headers: &HeaderMap) -> When {
         let is_replacement = !matches!(action, Action::Add(_)) && headers.contains_key(CONTEXT);
         match self {
@@ -97,7 +98,8 @@ pub(super) async fn change(
     Err(Problem::busy("too many concurrent changes to this key; try later"))
 }
 
-/// Applies the change if `condition` holds. Otherwise returns the register's current causal context as the inner `Err`.
+/// Applies `action` to the register at `key` if `condition` holds. If it does not hold, returns `Ok(Err(context))` with
+/// the register's current causal context.
 async fn change_if(
     client: &Client,
     key: &[u8],

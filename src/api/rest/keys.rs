@@ -28,7 +28,8 @@ use crate::cli::data::receipt_json;
 use crate::cli::text::{context_text, unix_millis_of};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 
-/// The header with the receipt: replicas that answered, quorum and coordinator.
+/// The response header with the request's receipt: the replicas that answered, the quorum size and the coordinator
+/// node.
 const RECEIPT: HeaderName = HeaderName::from_static("rondo-receipt");
 /// The maximum body size, in bytes, of a `POST` that adds to a counter. It allows for a number with some surrounding
 /// whitespace.
@@ -192,7 +193,8 @@ pub(super) fn json_size(values: &[Bytes]) -> usize {
     values.iter().map(|value| WRAPPING + size(value)).sum()
 }
 
-/// The encoded size of the values: a single value is sent raw, siblings as JSON.
+/// Returns the size in bytes that a key's values take in a response. A single value is sent raw, and several (siblings)
+/// are sent as JSON.
 fn size_unless_siblings(values: &[Bytes]) -> usize {
     if values.len() == 1 { raw_size(values) } else { json_size(values) }
 }

@@ -13,13 +13,15 @@ use crate::api::problem::Problem;
 use crate::cli::text::{context_text, parse_context};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 
-/// The entity tag for `context`, without quotes. A long context is replaced by its hash.
+/// Returns the HTTP entity tag, without quotes, for a key's causal context. If the context is long, the tag is its
+/// hash.
 pub(super) fn state_of(context: &Context) -> String {
     let text = context_text(context);
     if text.len() <= REST_CONTEXT_HEADER_BYTES_MAX { text } else { format!("{:016x}", xxh3_64(context.as_bytes())) }
 }
 
-/// Builds the entity tag of the JSON response `json`, from the key's `state` tag and a hash of the JSON.
+/// Builds the entity tag (ETag) for the JSON response `json`. It joins `state`, the tag of the key's causal context,
+/// with a hash of the JSON.
 pub(super) fn tag_of_json(state: &str, json: &str) -> String {
     format!("\"{state}.{:016x}\"", xxh3_64(json.as_bytes()))
 }
@@ -35,12 +37,12 @@ pub(super) enum Tags {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Tag {
     is_weak: bool,
-    /// The text between the quotes.
+    /// The text of the entity tag, without its surrounding quotes.
     text: String,
 }
 
 impl Tag {
-    /// The part of the tag that identifies the key's state.
+    /// Returns the part of the entity tag before the dot, which identifies the key's current version.
     fn state(&self) -> &str {
         self.text.split_once('.').map_or(&self.text, |(state, _)| state)
     }
@@ -74,7 +76,8 @@ impl Tags {
         }
     }
 
-    /// True if a tag matches the state of `found`. A weak tag never matches in a strong comparison.
+    /// True if one of these entity tags matches the key's current version, as read in `found`. If `is_strong` is set,
+    /// weak tags never match.
     pub(super) fn name_state(&self, found: &Get, is_strong: bool) -> bool {
         match self {
             _ if !found.is_found() => false,
@@ -86,9 +89,10 @@ impl Tags {
         }
     }
 
-    /// Returns the listed entity tag that shows that the client already has this response, if there is one. The tag
-    /// must have the same `state` and the same representation (JSON or raw bytes); the receipt in the JSON can differ.
-    /// For `*`, returns `own`, the response's own tag.
+    /// Looks for an entity tag in this header which shows that the client has already cached the response.
+    ///
+    /// A tag matches if it has the same key version (`state`) and the same representation (JSON or raw bytes). The
+    /// quorum details in the JSON may differ. If the header is `*`, returns `own`, the tag of the response.
     pub(super) fn find(&self, state: &str, is_json: bool, own: &str) -> Option<String> {
         match self {
             Tags::Any => Some(own.to_owned()),
@@ -113,7 +117,7 @@ impl Conditions {
         Ok(Conditions { matches: Tags::read(headers, matches)?, matches_none: Tags::read(headers, matches_none)? })
     }
 
-    /// True if both preconditions allow a write to a key in the state `found`.
+    /// True if both `If-Match` and `If-None-Match` allow a write to the key, whose current state is `found`.
     pub(super) fn allow_write(&self, found: &Get) -> bool {
         self.allow_read(found) && !self.matches_none.as_ref().is_some_and(|tags| tags.name_state(found, false))
     }

@@ -54,8 +54,8 @@ pub(in crate::api) async fn serve(rest: &Arc<Rest>, path: &str, head: &Parts) ->
     Ok((headers, [("x-accel-buffering", "no")], body).into_response())
 }
 
-/// Long poll: waits up to `wait` for the key to differ from the entity tags in `If-None-Match`. Without that header,
-/// waits for the key to exist.
+/// Serves a long poll: waits up to `wait` until the key's entity tag is not among those in `If-None-Match`. Without
+/// that header, waits until the key exists.
 pub(super) async fn await_change(
     rest: &Arc<Rest>,
     head: &Parts,

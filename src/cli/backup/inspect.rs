@@ -107,8 +107,8 @@ fn is_undecipherable(listed: &Listed) -> bool {
     matches!(listed.manifest, Err(BackupError::Directory(DirectoryError::Encrypted { .. })))
 }
 
-/// Returns the IDs of the backups that cannot be decrypted and are older than a readable one. They do not count as
-/// errors, because the cluster key has been rotated since.
+/// Returns the IDs of the backups that cannot be decrypted and are older than a readable backup. These are assumed to
+/// predate a rotation of the cluster's encryption key, so they do not count as errors.
 fn under_former_keys(backups: &[Listed]) -> BTreeSet<&str> {
     let older = backups.iter().rev().skip_while(|listed| listed.manifest.is_err());
     older.filter(|listed| is_undecipherable(listed)).map(|listed| &*listed.id).collect()
@@ -130,7 +130,7 @@ fn inherit_damage(backups: &mut [Listed], verified: &mut [Verified]) {
     }
 }
 
-/// Returns the backup IDs in `ids`, extended with all their ancestors that exist in `backups`.
+/// Returns the backup IDs in `ids`, plus those of all earlier backups in `backups` that they incrementally build on.
 fn with_parents(backups: &[Listed], mut ids: Vec<String>) -> Vec<String> {
     let find = |id: &String| backups.binary_search_by(|listed| listed.id.cmp(id)).ok().map(|index| &backups[index]);
     let mut at = 0;

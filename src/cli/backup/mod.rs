@@ -86,7 +86,7 @@ pub(crate) struct CreateArguments {
     /// Back up only this keyspace [default: all]
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// The parent of the incremental backup [default: the newest suitable backup]
+    /// The earlier backup on which this incremental backup builds [default: the newest suitable backup]
     #[arg(long, value_name = "ID", conflicts_with = "full")]
     parent: Option<String>,
     /// Force a full backup

@@ -36,10 +36,10 @@ pub(crate) struct ScheduleArguments {
     /// A directory on each node's machine, or s3://BUCKET/PREFIX
     #[arg(long, value_name = "PLACE", requires_all = ["every", "keep"])]
     to: Option<PathBuf>,
-    /// The time between two backups: 15m, 1h, 1d
+    /// The time between two backups, such as 15m, 1h or 1d
     #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
     every: Option<u64>,
-    /// How long backups are kept: 14d
+    /// How long backups are kept, such as 14d
     #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
     keep: Option<u64>,
     /// The time of day, in UTC, at which one of the backups starts; the others follow at the interval of --every
@@ -61,7 +61,7 @@ pub(crate) struct ScheduleArguments {
 pub(crate) struct PruneArguments {
     /// The directory of backups, or s3://BUCKET/PREFIX
     dir: PathBuf,
-    /// How long backups are kept: 14d
+    /// How long backups are kept, such as 14d
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     keep: u64,
     /// Only print what would be removed

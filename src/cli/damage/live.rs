@@ -10,7 +10,7 @@ use super::confirm;
 use crate::cli::http_client::{self, AdminAddress};
 use crate::cli::{Fields, Outcome, show};
 
-/// Maximum number of virtual nodes listed by number; the rest are only counted.
+/// Maximum number of virtual nodes whose IDs are printed; the rest are only counted.
 const VNODES_NAMED: usize = 16;
 
 /// Runs `rondo damage list --admin`: prints the lost data of a running node.

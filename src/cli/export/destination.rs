@@ -56,7 +56,7 @@ impl Destination {
         }
     }
 
-    /// True if the records appear on the screen, where a progress bar would garble them.
+    /// True if the export is written to a terminal, where a progress bar would garble the records.
     pub(super) fn is_terminal(&self) -> bool {
         matches!(self.place, Place::StandardOutput) && io::stdout().is_terminal()
     }
@@ -131,8 +131,8 @@ impl Destination {
     }
 }
 
-/// Appends `lines` to the file. In a gzip file each call writes a separate gzip member, so that the file can be
-/// truncated after any call.
+/// Appends `lines` to the file. For a gzip file, each call writes a self-contained gzip stream (member), so that the
+/// file stays valid if it is later truncated to the end of any call.
 fn append(path: &Path, file: &mut File, lines: &[u8]) -> io::Result<()> {
     if path.extension().is_none_or(|extension| extension != "gz") {
         return file.write_all(lines);

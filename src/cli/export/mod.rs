@@ -1,5 +1,8 @@
 //! `rondo export`: writes the keys of a keyspace with their values to a file, standard output or a Redis server.
 //!
+//! One thread lists the keys page by page and reads their values. The main thread writes them out, and saves the
+//! listing cursor between pages so that an interrupted export can resume.
+//!
 //! ```text
 //! thread "cluster":  list a page of keys ──► get them in chunks ──╮
 //! main thread:             ╭──────────────────────────────────────╯
@@ -64,12 +67,12 @@ pub(crate) struct ExportArguments {
     target: Target,
 }
 
-/// The content of the progress file.
+/// The content of the progress file, from which an interrupted export resumes.
 #[derive(Serialize, Deserialize, Clone, Default, Debug)]
 struct Progress {
-    /// The cursor of the next page; empty before the first.
+    /// The cursor of the next page of keys to export. It is empty before the first page.
     cursor: String,
-    /// The length of the output file in bytes, up to the page at `cursor`.
+    /// The length of the output file in bytes, after all keys before `cursor` were written.
     bytes: u64,
     keys: u64,
     /// The number of keys that the destination Redis server could not store.

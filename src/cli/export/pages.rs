@@ -16,12 +16,13 @@ use crate::cli::{Exit, Failure, Fields, admin_port, http_client};
 use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS, TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
 use crate::page::value_digest;
 
-/// The number of keys in the first chunk, before the size of the values is known.
+/// The number of keys that an export reads in its first batch, before it knows how large the values are.
 const FIRST_CHUNK_KEYS: usize = 16;
 
 pub(super) enum Part {
     Records(Vec<Record>),
-    /// All keys before this cursor have been sent.
+    /// Marks the end of a page of the key listing. The records of all keys before this cursor have been passed to the
+    /// writer.
     PageEnd(KeyCursor),
     End,
 }
@@ -122,10 +123,11 @@ impl Pages {
         Ok(Record { key, values })
     }
 
-    /// Looks up each sibling's expiry time at the admin port, because a get returns only the earliest one.
+    /// Sets the expiry time of each of a key's concurrent values (siblings). It asks the admin port, because an
+    /// ordinary get returns only the earliest of those times.
     ///
-    /// A sibling that the admin port does not report has expired or been replaced since the get, and keeps the time
-    /// that the get returned.
+    /// If the admin port does not report a sibling, that sibling has expired or been replaced since the get. It then
+    /// keeps the time that the get returned.
     fn set_expiry_times(&self, key: &[u8], values: &mut [ExpiringValue]) -> Result<(), Failure> {
         let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         let admin = admin_port::find(None, &self.addresses)?;

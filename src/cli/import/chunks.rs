@@ -9,7 +9,7 @@ use crate::cli::transfer::Record;
 use crate::cli::{Exit, Failure};
 use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS};
 
-/// A row of a file, or a key of a Redis server.
+/// One item of an import's input: a row of a file, or a key of a Redis server.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Item {
     pub(super) origin: Origin,
@@ -23,7 +23,7 @@ pub(super) enum Origin {
     Key(Bytes),
 }
 
-/// An item that cannot be stored.
+/// An input row or Redis key that the import cannot store, with the reason.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Reject {
     pub(super) reason: String,
@@ -40,20 +40,23 @@ pub(super) struct Chunk {
 
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Position {
-    /// In a file, the number of items so far. In a Redis server, the cursor of `SCAN`.
+    /// How far the import has read its input. For a file, this is the number of items read. For a Redis server, it is
+    /// the `SCAN` cursor.
     pub(super) cursor: u64,
-    /// A hash of the records so far, which detects a file that has changed.
+    /// A hash of the records read so far. A resumed import uses it to detect that the input file has changed.
     digest: u64,
 }
 
-/// Collects items from the input reader and sends them on in chunks. The same items always form the same chunks.
+/// Collects the items that an import reads, and passes them in chunks to the thread that stores them. The chunk
+/// boundaries are deterministic: the same input always gives the same chunks.
 pub(super) struct Sink {
     prefix: Bytes,
     items: Vec<Item>,
     bytes: usize,
     count: u64,
     digest: Xxh3,
-    /// The current cursor, if the source can seek. With `None`, a position is the number of items read.
+    /// The cursor from which the import's source can resume reading. `None` if the source cannot seek; progress is then
+    /// measured by the number of items read.
     cursor: Option<u64>,
     chunks: Sender<Chunk>,
 }
@@ -96,12 +99,13 @@ impl Sink {
         if is_full { self.flush() } else { Ok(()) }
     }
 
-    /// Records the resume point: reading from `cursor` yields all items that have not been pushed yet.
+    /// Records the point from which an interrupted import can resume. Reading the source from `cursor` must yield all
+    /// items that this sink has not received yet.
     pub(super) fn set_cursor(&mut self, cursor: u64) {
         self.cursor = Some(cursor);
     }
 
-    /// Sends the gathered items. Fails if the import has stopped.
+    /// Sends the collected input items as one chunk to the thread that stores them. Fails if the import has stopped.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         if self.items.is_empty() {
             return Ok(());

@@ -1,6 +1,7 @@
-//! Opens a file or pipe as UTF-8 text, and detects its format.
+//! Opens the input of an import, a file or pipe, as UTF-8 text, and detects its format.
 //!
-//! bytes ──► gunzip ──► UTF-16 or `--encoding` to UTF-8 ──► the first non-blank character selects JSON or a table
+//! The input is decompressed if it is gzipped, and converted from UTF-16 or the given `--encoding` to UTF-8. Its first
+//! non-blank character then shows whether it is JSON or a table (CSV or TSV).
 
 use std::fs::File;
 use std::io::{self, Cursor, Read};
@@ -72,7 +73,7 @@ enum Format {
 pub(super) struct Input {
     name: String,
     format: Format,
-    /// The first [`IMPORT_HEAD_BYTES`] of `text`.
+    /// A copy of the first [`IMPORT_HEAD_BYTES`] bytes of the input, used to detect its format and header.
     head: Vec<u8>,
     text: Text,
 }
@@ -118,12 +119,12 @@ impl Input {
         name.map_or_else(|| "stdin".to_owned(), |name| name.to_string_lossy().into_owned())
     }
 
-    /// True if the input is read as the output of `rondo export`.
+    /// True if the input is expected to be in the format that `rondo export` writes.
     pub(super) fn is_export(&self, flags: &FileFlags) -> bool {
         self.format != Format::Csv && flags.key.is_none()
     }
 
-    /// Passes all rows to `sink`. Returns notes for the summary.
+    /// Parses the input file, and passes all its rows to `sink`. Returns notes to print in the import's final summary.
     pub(super) fn read(self, flags: &FileFlags, sink: &mut Sink) -> Result<Vec<String>, Failure> {
         let is_for_tables = flags.delimiter.is_some() || flags.no_header || flags.no_quotes;
         match self.format {
@@ -211,7 +212,8 @@ pub(super) mod tests {
         flags: FileFlags,
     }
 
-    /// Reads a file, and returns `key=value` for each record and `line: reason` for each reject; or the error.
+    /// Test helper that parses `bytes` as an import file. Returns `key=value` for each record and `line: reason` for
+    /// each rejected row, or the error that stopped the parsing.
     pub(in crate::cli::import) fn read(bytes: impl Into<Vec<u8>>, flags: &str) -> Result<Vec<String>, String> {
         let Flags { flags } = Flags::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
         let (mut sink, chunks) = Sink::new("");

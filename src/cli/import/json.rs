@@ -135,7 +135,7 @@ fn lines_in(bytes: &[u8]) -> u64 {
     bytes.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-/// Passes the elements of an array to the sink as they are parsed.
+/// Passes each element of a JSON array to the import as soon as it is parsed.
 struct Elements<'a> {
     flags: &'a FileFlags,
     sink: &'a mut Sink,

@@ -1,12 +1,15 @@
 //! `rondo import`: stores the records of a file, a pipe or a Redis server.
 //!
+//! One thread reads the input and groups its items into chunks. The main thread validates and writes each chunk,
+//! reports the rejected items, and saves its position in the input.
+//!
 //! ```text
 //! thread "input":  file or Redis ──► items ──► chunk ──╮
 //! main thread:          ╭──────────────────────────────╯
 //!                       ╰─► check ──► put ──► set bad items aside ──► save the position
 //! ```
-//! One chunk is stored at a time, so the last of several records with the same key wins. Storing a chunk twice has the
-//! effect of storing it once, so an interrupted import can continue at the last saved position.
+//! One chunk is stored at a time, so the last of several records with the same key wins. Storing a chunk is idempotent,
+//! so an interrupted import can continue at the last saved position.
 
 mod chunks;
 mod input;
@@ -55,7 +58,7 @@ pub(crate) struct ImportArguments {
     /// A Redis or Valkey server, `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`; or a file
     #[arg(long, value_name = "URL")]
     from: Option<String>,
-    /// The keyspace [default: default; for Redis database N, dbN]
+    /// The keyspace to import into [default: `default` for a file, `dbN` for Redis database N]
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
     /// Put this text before each key
@@ -98,7 +101,7 @@ struct Tally {
     duplicates: u64,
 }
 
-/// The content of the progress file.
+/// The content of the progress file, from which an interrupted import resumes.
 #[derive(Serialize, Deserialize, Clone, Copy, Default, Debug)]
 struct Progress {
     position: Position,
@@ -114,8 +117,8 @@ struct Import {
     seen: HashSet<u64>,
     /// The progress file. `None` in a dry run, or if the file cannot be written.
     progress: Option<ProgressFile>,
-    /// When resuming, the position up to which the interrupted import stored the input. Reset to `None` once that
-    /// position is reached.
+    /// For a resumed import, the input position up to which items are skipped because they are already stored. It
+    /// becomes `None` once that position is reached.
     skip_to: Option<Position>,
 }
 
@@ -155,7 +158,7 @@ impl Source {
         Ok(Source::Redis(Box::new(RedisServer::connect(name)?)))
     }
 
-    /// Passes all items to `sink`. Returns notes for the summary.
+    /// Reads the import's source, and passes all its items to `sink`. Returns notes to print in the final summary.
     fn read(self, flags: &FileFlags, start: Option<Position>, mut sink: Sink) -> Result<Vec<String>, Failure> {
         match self {
             Source::Redis(server) => redis_source::read(*server, start.unwrap_or_default().cursor, &mut sink),

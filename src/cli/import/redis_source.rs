@@ -23,7 +23,8 @@ struct Wanted {
     is_hash: bool,
 }
 
-/// Scans the database from the cursor `start`, and passes every key to `sink`. Returns notes for the summary.
+/// Scans the Redis database from the `SCAN` cursor `start`, and passes every key to `sink`. Returns notes to print in
+/// the import's final summary.
 pub(super) fn read(mut server: RedisServer, start: u64, sink: &mut Sink) -> Result<Vec<String>, Failure> {
     let (notes, has_field_ttls) = survey(&mut server);
     let mut cursor = start;
@@ -39,8 +40,8 @@ pub(super) fn read(mut server: RedisServer, start: u64, sink: &mut Sink) -> Resu
     }
 }
 
-/// Inspects the server. Returns notes about keys that this import will miss, and whether the server supports TTLs on
-/// hash fields.
+/// Inspects the Redis server before an import. Returns warnings about keys that the import will miss, and a flag that
+/// is true if the server supports TTLs on hash fields.
 fn survey(server: &mut RedisServer) -> (Vec<String>, bool) {
     // Hosted servers and restricted users may refuse these commands.
     let (info,): (String,) = server.query(pipe().cmd("INFO")).unwrap_or_default();

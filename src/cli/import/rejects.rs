@@ -14,7 +14,8 @@ use crate::limits::REJECTS_SHOWN;
 
 pub(super) struct Rejects {
     path: Option<PathBuf>,
-    /// The rejects file. It is opened at the first rejected item, so that a clean import leaves no file.
+    /// The file that lists the items that the import rejected. It is opened at the first rejected item, so that a clean
+    /// import leaves no file.
     file: Option<File>,
     bytes: u64,
     count: usize,

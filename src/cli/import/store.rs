@@ -33,7 +33,8 @@ impl Store {
         Store { client, keyspace, is_dry_run: arguments.dry_run, reads, level: arguments.write.w, ttl }
     }
 
-    /// Returns the record without its expired values, or `None` if all have expired.
+    /// Validates a record against the keyspace's limits, and returns it without its expired values. Returns `None` if
+    /// all its values have expired.
     pub(super) fn check(&self, mut record: Record) -> Result<Option<Record>, Reject> {
         let now = now_millis();
         record.values.retain(|value| value.expires_at.is_none_or(|at| now < at));
@@ -65,7 +66,8 @@ impl Store {
         value.expires_at.map(|at| Duration::from_millis(at.saturating_sub(now).max(1))).or(self.ttl)
     }
 
-    /// Stores the last record of each key, and returns the records that the cluster refused because of their content.
+    /// Writes `records` to the cluster; of several records with the same key, only the last is written. Returns the
+    /// records that the cluster refused because of their content.
     pub(super) fn put(&self, records: Vec<(Origin, Record)>) -> Result<Vec<(Origin, Reject)>, Failure> {
         if self.is_dry_run {
             return Ok(Vec::new());
@@ -94,8 +96,9 @@ impl Store {
 
     /// Makes one attempt to write `records`, and returns each record's error, if any.
     ///
-    /// A record's first value replaces the siblings returned by a get, and its other values are then added one by one.
-    /// So a record can be retried after any error.
+    /// A record's first value replaces all values (siblings) that the key currently has. Its other values are then
+    /// added one by one. A retry therefore overwrites whatever a failed attempt has written, and is safe after any
+    /// error.
     fn put_once(&self, records: &[&Record]) -> Vec<Option<Error>> {
         let (mut errors, mut contexts) = (vec![None; records.len()], vec![Context::default(); records.len()]);
         if self.keyspace.policy == ConflictPolicy::Siblings {

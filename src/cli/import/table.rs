@@ -32,16 +32,16 @@ struct Layout {
 struct Recorder {
     text: Text,
     kept: Vec<u8>,
-    /// The offset of `kept` in the input.
+    /// The byte offset in the input at which the buffer `kept` starts.
     offset: u64,
-    /// The start of the current row in `kept`.
+    /// The index in the buffer `kept` at which the current CSV row starts.
     row_start: usize,
     line: u64,
     is_after_return: bool,
 }
 
-/// Parses the rows of `text` and passes them to `sink`; `head` is a copy of the start of `text`. Returns notes for the
-/// summary.
+/// Parses the CSV or TSV rows of `text`, and passes them to `sink`. `head` is a copy of the start of `text`, used to
+/// find the header. Returns notes to print in the import's final summary.
 pub(super) fn read(head: &[u8], text: Text, flags: &FileFlags, sink: &mut Sink) -> Result<Vec<String>, Failure> {
     let layout = Layout::find(head, flags)?;
     let recorder = Recorder { text, kept: Vec::new(), offset: 0, row_start: 0, line: 1, is_after_return: false };

@@ -1,4 +1,5 @@
-//! Restores a node's data directory from its backup, under a new incarnation.
+//! Restores a node's data directory from its backup. The directory gets a new incarnation number, so that the node's
+//! future writes do not reuse earlier version IDs.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -44,8 +45,8 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
     }
 }
 
-/// Builds the data directory with the backup's shard count, then converts it to the requested count. Returns the
-/// directory's incarnation, and the data that could not be restored.
+/// Builds a data directory from a backup, first with the backup's shard count, and then converts it to the requested
+/// count. Returns the directory's incarnation number, and the data that could not be restored.
 fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyring) -> Result<(u32, Losses), Failure> {
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
@@ -65,8 +66,8 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyrin
     Ok((incarnation, losses))
 }
 
-/// Creates the new data directory. Its incarnation is greater than the backup's, and at least the current Unix time in
-/// seconds.
+/// Creates the data directory for a restored node. Its incarnation number, which keeps version IDs unique after a data
+/// loss, is greater than the backup's. It is also at least the current Unix time in seconds.
 fn open_directory(
     manifest: &BackupManifest,
     engine: Engine,

@@ -20,14 +20,15 @@ use crate::limits::RESTORE_END_TOLERANCE;
 /// The keyspaces of the cluster, by name.
 pub(super) type Keyspaces = HashMap<Vec<u8>, Keyspace>;
 
-/// Counts of the keys that a keyspace cannot accept unchanged.
+/// Counts of the backed-up keys that a keyspace of the destination cluster cannot store unchanged, by reason.
 #[derive(Default)]
 struct Misfits {
     /// The number of keys whose keyspace does not exist in the cluster.
     homeless: u64,
-    /// Values whose TTL exceeds the keyspace's maximum.
+    /// The number of backed-up values whose TTL exceeds the maximum TTL of the destination keyspace.
     too_long: u64,
-    /// Keys with several versions in a keyspace that keeps one.
+    /// The number of backed-up keys that have several versions, although the destination keyspace keeps only one per
+    /// key.
     versions: u64,
 }
 
@@ -102,7 +103,8 @@ impl Misfits {
         self.versions += u64::from(restored.values.len() > 1 && keeps_one(keyspace));
     }
 
-    /// Returns one message for each kind of key that the keyspace cannot store unchanged, with the remedy.
+    /// Returns one message for each reason why backed-up keys cannot be stored unchanged in the keyspace. Each message
+    /// includes the remedy.
     fn lines(&self, rule: &KeyspaceRule, keyspace: Option<&Keyspace>, chains: &[Chain]) -> Vec<String> {
         let (Misfits { homeless, too_long, versions }, KeyspaceRule { name, policy }) = (self, rule);
         let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! Groups the keys of the backups for concurrent puts, and counts their results.
+//! Splits the keys of a restore into groups that are written concurrently, and counts the results.
 
 use indicatif::ProgressBar;
 
@@ -7,13 +7,13 @@ use super::tally::Tally;
 use crate::cli::Failure;
 use crate::limits::{RESTORE_GROUP_BYTES, RESTORE_GROUP_KEYS};
 
-/// Splits the remaining keys of the backups into groups.
+/// Reads the backed-up keys that are still to be restored, and hands them out in groups.
 pub(super) struct Groups {
     merged: Merged,
     /// A key that was read ahead and belongs to the next group.
     held: Option<Restored>,
     bar: ProgressBar,
-    /// If set, no more groups are returned, even if keys remain.
+    /// Set to stop the restore early: no more groups of keys are handed out, even if keys remain.
     pub(super) is_over: bool,
     pub(super) tally: Tally,
 }
@@ -23,7 +23,8 @@ impl Groups {
         Groups { merged, held: None, bar, is_over: false, tally: Tally::default() }
     }
 
-    /// Returns the next group of keys, all of one keyspace; empty at the end. Keys that need no put are only counted.
+    /// Returns the next group of keys to restore, all from one keyspace. The group is empty when no keys remain.
+    /// Deleted and expired keys are counted and skipped.
     pub(super) fn next(&mut self) -> Result<Vec<Restored>, Failure> {
         let (mut keys, mut bytes) = (Vec::from_iter(self.held.take()), 0);
         while !self.is_over && keys.len() < RESTORE_GROUP_KEYS && bytes < RESTORE_GROUP_BYTES {

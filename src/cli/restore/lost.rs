@@ -13,7 +13,8 @@ pub(super) fn lost_json(losses: &Losses) -> Value {
     losses.wounds.iter().map(place).collect()
 }
 
-/// Prints the first lost ranges and the totals to standard error.
+/// Prints to standard error what could not be restored from a damaged backup: the first few token ranges, and the
+/// totals.
 pub(super) fn print_losses(losses: &Losses) {
     let Losses { wounds, records, withheld } = losses;
     if losses.is_empty() {

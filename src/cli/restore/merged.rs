@@ -88,7 +88,8 @@ impl Merged {
         all
     }
 
-    /// Returns the next key, or only its name if its object cannot be decoded. `None` at the end.
+    /// Returns the next key to restore with its values, or `None` after the last key. If the key's stored object cannot
+    /// be decoded, the inner `Err` holds the key's name.
     pub(super) fn next(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
         loop {
             let (next, only) = (self.next_of_any_keyspace()?, &self.only);
@@ -123,7 +124,8 @@ impl Merged {
     }
 }
 
-/// Merges the replicas' objects, skipping those that cannot be decoded. `None` if none can be decoded.
+/// Merges the copies of one key from the backups of several replicas. Skips copies that cannot be decoded, and returns
+/// `None` if none can be.
 fn merge(objects: Vec<Bytes>, policy: ConflictPolicy, arena: &mut BytesMut) -> Option<EncodedObject> {
     let objects = objects.into_iter().filter_map(|bytes| EncodedObject::decode(bytes).ok());
     objects.reduce(|one, other| one.merge(&other, policy, arena))
@@ -138,7 +140,8 @@ fn policies_of(chains: &[Chain]) -> HashMap<Vec<u8>, ConflictPolicy> {
     rules.map(|rule| (rule.name.clone().into_bytes(), policy(&rule.policy))).collect()
 }
 
-/// Returns the live values sorted by dot (write time and writer), so that the latest write is restored last.
+/// Returns the object's values that are neither deleted nor expired. They are sorted by write time and writer, so that
+/// the latest write is restored last.
 fn live_values(object: &EncodedObject, now: Hlc) -> Vec<(Bytes, Option<Hlc>)> {
     let kinds = object.siblings().map(|sibling| sibling.kind);
     let alive = kinds.filter(|kind| kind.expires_at().is_none_or(|expiry| now < expiry));

@@ -54,7 +54,7 @@ As a data directory (the last): only for the node that made the backup, while it
 pub(super) enum Existing {
     /// Keep the existing value
     Skip,
-    /// Replace it with the backup's value
+    /// Replace the existing value with the backup's value
     Overwrite,
 }
 
@@ -71,10 +71,10 @@ pub(crate) struct RestoreArguments {
     /// How to treat keys that already exist in the cluster
     #[arg(long, value_enum, default_value_t = Existing::Skip)]
     existing: Existing,
-    /// If a keyspace does not accept a value unchanged, restore as much as it allows
+    /// If a keyspace cannot store a key unchanged, restore as much as it allows, for example with a shorter TTL
     #[arg(long)]
     fit: bool,
-    /// Restore the keyspaces, the users with their rights, and the CA, too
+    /// Also restore the keyspace settings, the users with their rights, and the certificate authority
     #[arg(long, conflicts_with = "keyspace")]
     cluster: bool,
     /// Restore only this keyspace, and create it if it is missing
@@ -152,8 +152,8 @@ fn restore_keys(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
 }
 
 impl RestoreArguments {
-    /// Finds the admin port. As in other commands, `RONDO_ADMIN` takes precedence over `RONDO_ADDR` and the default
-    /// address, but not over `--addr`.
+    /// Finds the admin port for a restore. As in other commands, the order of precedence is: the flags, `RONDO_ADMIN`,
+    /// `RONDO_ADDR`, and the default address.
     fn find_admin(&self) -> Result<AdminAddress, Failure> {
         let addr = &self.target.addr;
         let is_implied =

@@ -4,8 +4,9 @@
 //! ```text
 //! read ──group──► get ──► put what is missing ──► get again what is uncertain
 //! ```
-//! Every round begins with a get, so that a put with an unknown outcome is not repeated if it succeeded, and an
-//! interrupted restore can run again.
+//! For each group of keys from the backup, a worker reads the keys from the cluster and puts the missing values. If a
+//! put has an unknown outcome, the worker reads that key again before it retries. A successful put is therefore not
+//! repeated, and an interrupted restore can safely run again.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -56,7 +57,7 @@ pub(super) fn restore(
     report(&worker.groups().tally, &coverage, target.json)
 }
 
-/// Puts groups of keys. Several workers run concurrently.
+/// A restore worker, which writes groups of backed-up keys to the cluster. Several workers run concurrently.
 struct Worker {
     client: Client,
     keyspaces: Keyspaces,
@@ -68,7 +69,7 @@ struct Worker {
 /// The action needed to restore one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Action {
-    /// Run these puts in order.
+    /// Restore the key by running these puts in order.
     Put(Vec<Operation>),
     Nothing,
     /// The cluster already has a different value for the key, and that value is kept.
@@ -77,8 +78,9 @@ enum Action {
     Expired,
 }
 
-/// Decides how to restore a key, given the result `found` of reading it from the cluster. If this restore has already
-/// put the key (`put_before`), expiry times are not compared, because the stored ones may be slightly later.
+/// Decides how to restore a key, given its current state `found` in the cluster. `put_before` is true if this restore
+/// has already tried to write the key. Expiry times are then not compared, because that write may have stored slightly
+/// later ones.
 fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: Existing, put_before: bool) -> Action {
     let now = now();
     let alive: Vec<_> = restored.values.iter().filter(|(_, expiry)| expiry.is_none_or(|expiry| now < expiry)).collect();
@@ -112,7 +114,7 @@ fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: E
     }
 }
 
-/// True if the remaining TTL `left` matches `expires_at`, within the tolerance for clock skew.
+/// True if a value with the remaining TTL `left` would expire at about `expires_at`, allowing for clock skew.
 fn is_same_end(left: Duration, expires_at: Option<SystemTime>) -> bool {
     let found = expires_at.map_or(Duration::MAX, |at| at.duration_since(SystemTime::now()).unwrap_or_default());
     left.abs_diff(found) <= RESTORE_END_TOLERANCE
@@ -123,7 +125,8 @@ impl Worker {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts groups until none are left. A fatal error in one worker stops all workers.
+    /// Writes groups of backed-up keys to the cluster until none are left. A fatal error in one worker stops all
+    /// workers.
     fn work(&self) -> Result<(), Failure> {
         loop {
             let keys = self.groups().next();
@@ -219,7 +222,7 @@ type Puts = (Restored, std::vec::IntoIter<Operation>);
 
 struct Work {
     left: Vec<Restored>,
-    /// Keys that an earlier round tried to put.
+    /// The keys that an earlier attempt of this restore has already tried to write.
     put_before: HashSet<Bytes>,
     is_last_round: bool,
     tally: Tally,

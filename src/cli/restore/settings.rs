@@ -36,7 +36,8 @@ pub(super) struct Settings {
 /// The cluster to restore into.
 pub(super) struct Destination {
     admin: AdminAddress,
-    /// True if this is not the cluster of the backup, or has none of the backup's users yet.
+    /// True if the destination counts as a new cluster: either the backup comes from a different cluster, or none of
+    /// the backup's users exist in the destination yet.
     is_new: bool,
 }
 
@@ -122,8 +123,8 @@ impl Destination {
             .map_err(|error| Failure::new(Exit::Failed, error))
     }
 
-    /// Restores the missing users and the certificate authority (CA). Over TLS the CA is restored last, because this
-    /// command trusts the cluster's current CA.
+    /// Restores the missing users and the certificate authority (CA). If the admin connection uses TLS, the CA is
+    /// restored last, because this command verifies the node with the CA that is being replaced.
     pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
         let Access { allows_anonymous, users, authorities } = &settings.saved.access;
         let send = |access, is_last| {

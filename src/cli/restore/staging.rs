@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use rondo_storage::backup::BackupError;
 
 const STAGING: &str = ".restoring";
-/// The file that lists the entries being moved from the staging directory into the data directory.
+/// The name of the file in which a restore lists the entries that it moves from the staging directory into the data
+/// directory.
 const MOVED: &str = "moved";
 const IDENTITY: &str = "identity";
 /// The directory at the root of every ext4 file system. It is ignored when checking that the target is empty.
@@ -24,7 +25,8 @@ pub(super) struct Staging {
 }
 
 impl Staging {
-    /// Starts staging. The directory must be missing, empty, or contain only the remains of an interrupted restore.
+    /// Creates the staging directory in which a restore builds the data directory `data`. `data` must be missing,
+    /// empty, or contain only the remains of an interrupted restore.
     pub(super) fn begin(data: &Path) -> Result<Staging, BackupError> {
         DirBuilder::new().mode(0o700).recursive(true).create(data).map_err(BackupError::io("create", data))?;
         let staging = Staging { data: data.to_owned() };
@@ -50,7 +52,7 @@ impl Staging {
         self.data.join(STAGING)
     }
 
-    /// Frees the space of a restore that has failed.
+    /// Deletes the files of a failed restore, to free their disk space.
     pub(super) fn discard(self) {
         // Ignore errors: the next restore removes whatever is left.
         let _ = fs::remove_dir_all(self.path());

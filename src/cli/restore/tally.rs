@@ -8,36 +8,38 @@ use crate::cli::{Exit, Outcome, eprint_line, show};
 use crate::jobs::coverage::Coverage;
 use crate::limits::RESTORE_TROUBLES_NAMED;
 
-/// The number of keys for each outcome.
+/// The results of a restore: the number of keys with each outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tally {
-    /// Keys written with the durability that their keyspace requires.
+    /// The number of keys that were restored with the durability that their keyspace requires.
     pub(super) restored: u64,
-    /// Keys for which the cluster already had the same values.
+    /// The number of keys for which the cluster already had the backup's values.
     pub(super) already: u64,
-    /// Keys for which the cluster had different values, which were kept.
+    /// The number of keys that were not restored because the cluster already had different values for them.
     pub(super) left_alone: u64,
-    /// Keys that were already deleted when the backup was made, or have expired since.
+    /// The number of keys that were already deleted when the backup was made, or have expired since.
     pub(super) deleted: u64,
-    /// Keys that could not be written, and are not known to exist in the cluster.
+    /// The number of keys that the restore could not write, and that are not known to exist in the cluster.
     pub(super) refused: u64,
-    /// Records that were read intact from the backup, but do not decode as valid objects.
+    /// The number of records that were read intact from the backup, but do not decode as valid objects.
     pub(super) undecodable: u64,
-    /// Descriptions of the first refused or undecodable keys.
+    /// Descriptions of the first few keys that the restore could not write or decode.
     pub(super) troubles: Vec<String>,
     /// The data that could not be read because the backup itself is damaged.
     pub(super) lost: Losses,
 }
 
 impl Tally {
-    /// Records a key that could not be restored, unless the list is full.
+    /// Remembers the description of a key that could not be restored, for the final report. Only the first few are
+    /// kept.
     pub(super) fn name(&mut self, trouble: String) {
         if self.troubles.len() < RESTORE_TROUBLES_NAMED {
             self.troubles.push(trouble);
         }
     }
 
-    /// Adds the counts from one group of keys. `lost` is not added, because only the backup reader tracks it.
+    /// Adds the restore counts of one group of keys to this total. The field `lost` (data unreadable in the backup) is
+    /// left out, because only the backup reader tracks it.
     pub(super) fn add(&mut self, other: Tally) {
         self.restored += other.restored;
         self.already += other.already;

@@ -1,4 +1,4 @@
-//! The metrics of the log, the memtables and caches, the sorted store, the keyspaces and the disk.
+//! The metrics of the write-ahead log, the memtables and caches, the sorted store, the keyspaces and the disk.
 
 use rondo_shards::DiskCondition;
 
