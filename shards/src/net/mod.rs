@@ -1,5 +1,8 @@
 //! The sockets of a shard: connections of clients, and links to other nodes.
 //!
+//! Shard 0 accepts all connections. The first frame shows whether the other side is a client or a peer, and which shard
+//! should serve it. The last line of the diagram shows the handshake of an outgoing link.
+//!
 //! ```text
 //! listener ─► arrival ─ first frame ─┬─► client connection          read batch ─► turn ─► one send
 //!  (shard 0)   (handshake)           ├─► link that a peer has dialled

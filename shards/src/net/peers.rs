@@ -1,4 +1,5 @@
-//! The sockets of links to other nodes. Performs the link actions that the driver decides on.
+//! Manages the sockets of links to other nodes. The driver (the shard's I/O-free logic) decides when to dial, send or
+//! close, and this module performs those actions.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -29,14 +30,14 @@ pub(crate) struct Peers {
     pub(crate) send_delay: SendDelay,
     sockets: AHashMap<Ticket, LinkSocket>,
     received: ReceiveBuffer,
-    /// Shards to dial; `dial_notify` wakes the task that does it.
+    /// Pending requests to connect to shards of other nodes. `dial_notify` wakes the task that opens the connections.
     pub(super) dials: Vec<Dial>,
     pub(super) dial_notify: Rc<Notify>,
-    /// The last connection error for each peer shard, by dialled address. The reason why an established link was closed
-    /// is stored under the empty address.
+    /// The last connection error for each peer shard, keyed by the address that was dialled. The empty address is a
+    /// special key: it holds the reason why an established link was closed.
     pub(super) troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
-    /// The number of dials to each peer shard that have failed the cluster key proof. The count selects which cluster
-    /// key the next dial tries.
+    /// For each peer shard, the number of connection attempts in which the proof of the cluster key (a shared secret)
+    /// failed. A node can have several cluster keys, and this count selects the one to try next.
     pub(super) failed_proofs: AHashMap<PeerShard, usize>,
 }
 
@@ -54,7 +55,7 @@ pub(super) struct Dial {
 struct LinkSocket {
     socket: Rc<Socket>,
     peer: PeerShard,
-    /// The beginning of an incomplete message.
+    /// Bytes received so far of a message that has not fully arrived.
     received: BytesMut,
 }
 

@@ -9,7 +9,8 @@ use std::io::{self, IoSlice, Read};
 use bytes::BytesMut;
 
 const PIECE_BYTES: usize = 2048;
-/// Maximum chunks passed to rustls in one write: as much as it encrypts before its send buffer is full.
+/// The maximum number of chunks passed to rustls in one write. Together they hold as many bytes as rustls encrypts
+/// before its send buffer is full.
 const PIECES_MAX: usize = 32;
 
 /// Copies all of `from` to the beginning of `to`.

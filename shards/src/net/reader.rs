@@ -1,9 +1,11 @@
-//! The task of each socket: reads input, and sends any output that could not be written at the end of an event loop
-//! turn.
+//! The task that serves one socket. It reads the input, and sends any output that the socket did not accept at the end
+//! of an event loop turn.
 //!
-//! The bytes of a read are processed before another task runs, so that connections can share buffers. A panic while
-//! processing a client's bytes closes that connection and is counted. A panic inside the core or the store, which also
-//! process the messages of peers, terminates the shard, because their state is unknown afterwards.
+//! The bytes of a read are processed before another task runs, so that connections can share buffers.
+//!
+//! A panic while processing a client's bytes closes only that connection, and is counted. A panic inside the protocol
+//! state machine or the store terminates the shard, because their state is unknown afterwards. Messages from peers are
+//! processed in those two components too.
 
 use core::future::poll_fn;
 use core::task::{Context, Poll, ready};
@@ -34,7 +36,7 @@ pub(crate) enum Next {
     Become(Source),
     /// The other side has closed its sending side: send the remaining output, then close the socket.
     Finish(Rc<Socket>),
-    /// The socket is closed, or another task serves the connection.
+    /// The read task ends, because the socket is closed or another task has taken over the connection.
     End,
 }
 

@@ -152,7 +152,8 @@ impl Socket {
         self.is_congested.get() || self.ends_when_sent.get()
     }
 
-    /// Like [`Socket::flush`], but registers the current task's waker for the rest. Ready when everything is sent.
+    /// Sends the send buffer like [`Socket::flush`]. If bytes remain unsent, registers the current task to be woken
+    /// when it can send more. Returns `Ready` once everything is sent.
     pub(crate) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.listen(cx);
         let mut outgoing = self.outgoing.borrow_mut();

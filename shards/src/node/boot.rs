@@ -34,7 +34,8 @@ pub(crate) struct OpenShard {
 
 /// Recovers every shard of the data directory, in parallel.
 ///
-/// If `lacks_nothing` is true, a new, empty directory counts as complete, because no other node can hold data for it.
+/// The caller sets `lacks_nothing` if no other node can hold data that belongs on this node. A new, empty directory
+/// then counts as complete.
 pub(crate) fn open_shards(
     config: &NodeConfig,
     directory: &NodeDir,
@@ -56,7 +57,7 @@ pub(crate) fn open_shards(
     })
 }
 
-/// The core that a shard is pinned to.
+/// Returns the CPU core that a shard is pinned to, if any.
 pub(crate) fn core_of(config: &NodeConfig, shard: usize) -> Option<usize> {
     config.cores.get(shard % config.cores.len().max(1)).copied()
 }
@@ -112,8 +113,8 @@ pub(crate) fn listen_on(address: SocketAddr) -> Result<(TcpListener, SocketAddr)
     listen().map_err(|error| StartError::Listen { address, error })
 }
 
-/// Listens on `address`, and on those of the additional addresses in `beside` that can be bound. Returns the listeners
-/// and the bound address of the first.
+/// Listens on `address` and on the additional addresses in `beside`, skipping any additional address that cannot be
+/// bound. Returns all listeners, and the address to which the first one is bound.
 pub(crate) fn listen_on_each(
     address: SocketAddr,
     beside: &[SocketAddr],

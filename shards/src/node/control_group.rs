@@ -30,7 +30,8 @@ pub fn cores_of_quota() -> Option<usize> {
     limit_files(&own_groups(), &CPU).into_iter().filter_map(quota).min()
 }
 
-/// Parses `QUOTA PERIOD` into whole cores, at least one.
+/// Parses a cgroup CPU limit, written as a quota followed by a period. Returns the quota divided by the period: a whole
+/// number of CPU cores, at least one.
 fn cores_of(text: &str) -> Option<usize> {
     let mut numbers = text.split_whitespace().map(|word| word.parse::<u64>().ok().filter(|number| *number > 0));
     let (quota, period) = (numbers.next()??, numbers.next()??);

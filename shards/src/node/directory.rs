@@ -17,9 +17,9 @@ pub enum StartStep {
         /// Progress in tenths of a percent.
         permille: u16,
     },
-    /// The node asks the members for admission.
+    /// The node is asking the members of an existing cluster to let it join.
     Joining,
-    /// The node asks for admission, but none of the nodes that it knows is a member of a cluster.
+    /// The node is trying to join a cluster, but none of the nodes that it knows is a member of one.
     Unfounded,
     /// The shards are replaying their write-ahead logs.
     Recovering,
@@ -74,8 +74,8 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
     Ok(())
 }
 
-/// Starts a new incarnation after a data loss, so that dots (version ids) that may have been forgotten are not assigned
-/// again.
+/// Gives the node a new incarnation number after a data loss. The node may have forgotten which version IDs (dots) it
+/// has assigned, and the new number keeps it from reusing them.
 pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartError> {
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
     tracing::info!(incarnation, "the data directory is new or incomplete: the node starts with a new incarnation");

@@ -11,11 +11,12 @@ use crate::limits::TELL_LIMIT;
 use crate::node::Node;
 use crate::shard::mesh::WaitForRoom;
 
-/// The content of each replica, or why no replica was asked.
+/// The result of inspecting a key: what each replica stores for it, or the reason why the inspection was refused.
 pub type KeyInspected = Result<Vec<Holding>, Refusal>;
 
 impl Node {
-    /// Returns the current content of each replica of `key`. `None` if the core that owns the key does not answer.
+    /// Returns what each replica currently stores for `key`. Returns `None` if the local shard that owns the key does
+    /// not answer.
     pub fn key_inspection(&self, key: ObjectKey) -> Option<KeyInspected> {
         let owner = shard_of(self.view().ring.vnode(key.token()), self.local.shards);
         let (sender, outcome) = flume::bounded(1);

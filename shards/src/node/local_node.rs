@@ -33,7 +33,7 @@ pub(crate) struct LocalNode {
     pub(crate) name: String,
     pub(crate) rack: String,
     pub(crate) node: NodeId,
-    /// Start time of the process; identifies this run.
+    /// The start time of the process, which distinguishes it from earlier and later starts of the same node.
     pub(crate) life: u64,
     pub(crate) shards: NonZeroU16,
     pub(crate) advertised: String,
@@ -62,7 +62,8 @@ pub(crate) struct LocalNode {
     /// True if this node has no cluster key in common with other members; see [`Trouble::ClusterKeyApart`]. Set by the
     /// admin service.
     pub(crate) is_key_apart: AtomicBool,
-    /// The fields `good_at` and `overdue_at` of a [`BackupAge`]. Set by the admin service, which makes the backups.
+    /// Two timestamps from [`BackupAge`]: when the last complete backup started (`good_at`), and when the next one
+    /// becomes overdue (`overdue_at`). The admin service, which makes the backups, sets them.
     pub(crate) backup_age: [AtomicU64; 2],
 }
 

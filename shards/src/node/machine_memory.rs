@@ -12,8 +12,8 @@ use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
-/// The caches leave `1 / RESERVE_PARTS` of the total memory free, as a reserve for other uses by nodes and for other
-/// programs.
+/// The total memory divided by this number is a reserve that the object caches leave free. The reserve is for other
+/// programs, and for the nodes' needs other than caching.
 const RESERVE_PARTS: u64 = 4;
 
 /// Returns the total memory that the process may use, in bytes: that of the machine, or its cgroup limit if that is
@@ -25,7 +25,8 @@ pub fn memory_of_machine() -> Option<u64> {
 /// Handle of the thread that monitors available memory and publishes the headroom. Dropping it ends the thread.
 #[derive(Debug)]
 pub(crate) struct MemoryWatch {
-    /// Available bytes beyond the reserve; negative if memory is short. `i64::MAX` if unknown or not monitored.
+    /// The available memory minus the reserve that caches must leave free, in bytes. It is negative if memory is short,
+    /// and `i64::MAX` if it is unknown or not monitored.
     pub(crate) headroom: Arc<AtomicI64>,
     _alive: Sender<()>,
 }
@@ -54,7 +55,7 @@ impl MemoryWatch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Scope {
     total: u64,
-    /// Free memory and page cache.
+    /// The available memory in bytes: free memory plus the page cache.
     available: Option<u64>,
 }
 

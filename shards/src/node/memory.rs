@@ -30,32 +30,32 @@ pub const HTTP_BYTES_MAX: usize = 88 << 20;
 /// Memory of the program, its HTTP threads, the script interpreter and allocator overhead, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 
-/// Memory for repair between replicas, in bytes, including the Merkle trees. Each response may exceed its usual size by
-/// one maximum-size object. The ingestion buffer counts twice, because the next batch is collected while one is
-/// ingested.
+/// The memory budget for repair between replicas, in bytes, including the Merkle trees. It allows each repair response
+/// to exceed its usual size by one object of the maximum size. It also allows for two batches of received records,
+/// because one is collected while the other is written to the store.
 const REPAIR_BYTES: usize = SURVEYS_BYTES_MAX
     + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
     + 2 * INGEST_BYTES
     + rondo_protocol::limits::COMPARISONS_BYTES_MAX;
 
-/// The memory bounds of a node's parts, in bytes, over all shards.
+/// Upper bounds on the memory of each component of a node, in bytes, summed over all shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryBound {
-    /// Records that wait for the log, and the batch being written.
+    /// Memory for records waiting to be written to the log, and for the batch that is being written.
     pub log: u64,
     /// Two memtables per shard: one fills while the other is written to the sorted store.
     pub memtables: u64,
-    /// Memory of the object caches, excluding what they borrow from `filter`.
+    /// Memory for the object caches. It excludes the unused Bloom filter memory (`filter`) that the caches can borrow.
     pub cache: u64,
-    /// Filters, fences and directories of the sorted stores.
+    /// Memory for the in-memory metadata of the sorted files: Bloom filters, sparse indexes (fences) and directories.
     pub filter: u64,
     /// Memory of the storage engines: their caches, plus 30 % for untracked overhead, and their buffers.
     pub engine: u64,
-    /// Incomplete requests, requests in progress, watches and unsent replies.
+    /// Memory for clients: partly received requests, requests in progress, watches on keys, and unsent replies.
     pub clients: u64,
-    /// Unsent messages to slow peers, and forwarded writes.
+    /// Memory for unsent messages to slow peers, and for forwarded writes.
     pub peers: u64,
-    /// Data in transit between replicas that compare and repair.
+    /// Memory for the data that replicas exchange while they compare and repair their contents.
     pub repair: u64,
     /// Memory that does not depend on the settings.
     pub fixed: u64,
@@ -88,9 +88,11 @@ impl MemoryBound {
         log + memtables + cache + filter + engine + clients + peers + repair + fixed
     }
 
-    /// Returns the minimum memory that a node with `config` needs to start, in bytes. This is the upper bound minus the
-    /// peaks of compaction, uploads, watches, repair, HTTP and scripts. These peaks are short and seldom coincide, and
-    /// must not rule out a machine that was sufficient for an earlier version.
+    /// Returns the minimum memory that a node with `config` needs to start, in bytes.
+    ///
+    /// This is the node's worst-case memory use without the peaks caused by compaction, uploads, watches, repair, HTTP
+    /// and scripts. These peaks are left out because they are short and seldom coincide. Counting them could also
+    /// reject a machine that was sufficient for an earlier version.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
         let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES + WATCH_MEMORY_BYTES as u64);

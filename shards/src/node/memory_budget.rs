@@ -1,8 +1,8 @@
-//! Divides a node's memory between the filters and the object caches of its shards.
+//! Divides a node's memory between the Bloom filters and the object caches of its shards.
 //!
-//! Filters and caches share the memory that is left after the other parts of the [bound](MemoryBound). Filters have
-//! priority, because a byte of filter saves more reads than a byte of cached objects. They may take up to seven
-//! eighths, and the cache gets whatever they do not use.
+//! Filters and caches share the memory that is left after the [worst-case needs](MemoryBound) of all other components.
+//! Filters have priority, because a byte of filter saves more disk reads than a byte of cached objects. The filters may
+//! take up to seven eighths of the shared memory, and the caches get whatever the filters do not use.
 
 use core::num::NonZeroU16;
 
@@ -25,9 +25,11 @@ pub struct MemorySettings {
 }
 
 impl NodeConfig {
-    /// Reduces the shard count, but not below one, until the memory bound with small caches and filters fits into
-    /// `machine` bytes. Keeps the data directory's current shard count (`existing`) if the node can start with it,
-    /// because a change would move all data.
+    /// Reduces the shard count until the node's worst-case memory use fits into `machine` bytes, assuming small caches
+    /// and Bloom filters. At least one shard remains.
+    ///
+    /// `existing` is the data directory's current shard count. The reduction stops at that count if the node can start
+    /// with it, because changing the count would move all data.
     pub fn fit_shards(&mut self, machine: u64, existing: Option<u16>) {
         (self.cache_bytes, self.filter_bytes) = (MEMORY_PART_BYTES_SMALL, MEMORY_PART_BYTES_SMALL);
         while let Some(fewer) = NonZeroU16::new(self.shards.get() - 1) {
@@ -40,8 +42,9 @@ impl NodeConfig {
         self.cores.truncate(self.shards.get().into());
     }
 
-    /// Sizes the object cache and the filters from `settings` and from `machine`, the memory of the machine or cgroup
-    /// in bytes, if known. The resulting memory bound may exceed either limit, so the caller must check it.
+    /// Sets the sizes of the object cache and the Bloom filters from the operator's `settings` and from `machine`.
+    /// `machine` is the memory of the machine or cgroup in bytes, if known. The node's resulting worst-case memory use
+    /// can exceed both the configured total and `machine`, so the caller must check it.
     pub fn divide_memory(&mut self, settings: MemorySettings, machine: Option<u64>) {
         (self.cache_bytes, self.filter_bytes) = (0, 0);
         let (others, shards) = (MemoryBound::of(self).total(), u64::from(self.shards.get()));

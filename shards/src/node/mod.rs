@@ -57,7 +57,7 @@ use scripts::ScriptThread;
 use start_error::{ShardFailure, StartError, contradiction};
 use topology::{Outlook, StartTopology, TopologyTask};
 
-/// Time between two checks for unanswered requests.
+/// The time between two checks for unanswered requests while the node drains.
 const DRAIN_LOOK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long to wait for the reason why an executor ended.
 const FAILURE_REPORT_LIMIT: Duration = Duration::from_secs(5);
@@ -67,9 +67,9 @@ pub struct Stopped {
     /// True if everything acknowledged is durable and the data directory is marked clean. The next start then needs no
     /// new incarnation number.
     pub is_clean: bool,
-    /// Requests that were unanswered when the time limit passed.
+    /// The number of requests that were still unanswered when the time limit for draining expired.
     pub cut_short: usize,
-    /// Shards that did not end, for example because of a hung disk, and were abandoned.
+    /// The number of shards that did not stop and were abandoned, for example because of a hung disk.
     pub left: usize,
 }
 
@@ -243,8 +243,8 @@ impl Node {
         self.watches.iter().map(|watch| now - watch.ticked_at()).collect()
     }
 
-    /// Returns each shard's lineage: the id of the log history that its record numbers belong to. While it is
-    /// unchanged, later records have higher numbers.
+    /// Returns each shard's lineage, an ID that identifies the history of its write-ahead log. As long as a shard's
+    /// lineage stays the same, its later log records have higher sequence numbers.
     pub fn lineages(&self) -> &[u64] {
         &self.lineages
     }

@@ -54,7 +54,8 @@ pub(crate) fn connections_max(config: &NodeConfig, members: usize) -> usize {
     DescriptorNeeds::of(config, members).connections_max(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
 }
 
-/// Raises the soft descriptor limit to the hard one, and checks it for a cluster of `members` nodes.
+/// Raises the soft limit on file descriptors to the hard limit, and checks that it is enough for a node in a cluster of
+/// `members` nodes.
 pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(), PreflightError> {
     let needs = DescriptorNeeds::of(config, members);
     let (found, needed, wanted) = (raise(Resource::Nofile, u64::MAX), needs.least(), needs.wanted());
@@ -77,11 +78,12 @@ pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(
 /// The numbers of file descriptors that a node needs, by purpose.
 struct DescriptorNeeds {
     shards: u64,
-    /// Client connections of each shard, as configured.
+    /// The configured maximum number of client connections per shard.
     connections: u64,
     /// The number of run files in the data directory, each of which needs a descriptor.
     runs: u64,
-    /// Descriptors for unidentified connections on both ports, peer links, logs and listeners.
+    /// The number of file descriptors for everything else: connections still in their handshake on the client and peer
+    /// ports, peer links, logs and listeners.
     others: u64,
 }
 
@@ -106,9 +108,12 @@ impl DescriptorNeeds {
         self.others + self.runs + self.shards * (RUN_DESCRIPTORS + self.connections)
     }
 
-    /// Returns the number of file descriptors reserved for runs (sorted data files), which clients cannot use. Future
-    /// runs get a quarter of what `limit` leaves above the minimum, or everything that clients do not need if that is
-    /// more.
+    /// Returns how many of the `limit` file descriptors are reserved for runs (sorted data files), and thus unavailable
+    /// to clients.
+    ///
+    /// Each existing run gets one. Future runs get the larger of two amounts:
+    /// - a quarter of the descriptors above the node's minimum, capped at `RUN_DESCRIPTORS` per shard;
+    /// - all descriptors left over after the configured client connections and the node's other needs.
     fn for_runs(&self, limit: u64) -> u64 {
         let quarter = limit.saturating_sub(self.least()) / 4;
         let unused = limit.saturating_sub(self.others + self.runs + self.shards * self.connections);

@@ -11,12 +11,13 @@ use crate::shard::reactor::Reactor;
 /// The state of a shard's repair.
 #[derive(Clone, Debug, Default)]
 pub struct RepairView {
-    /// The counters of the shard's protocol core.
+    /// The counters of the shard's protocol state machine.
     pub stats: Stats,
-    /// The ranges in which data is missing, and the replicas from which it is awaited.
+    /// The token ranges in which the shard is missing data, and the replicas that it is waiting for to supply that
+    /// data.
     pub wounded: Vec<Wounded>,
-    /// Ranges that were repaired, since the node started, from replicas that were missing data themselves. Writes in
-    /// these ranges may be lost.
+    /// The token ranges that were repaired from replicas that were missing data themselves. Writes in these ranges may
+    /// have been lost. The list covers the time since the node started.
     pub uncertain: Vec<TokenRange>,
 }
 

@@ -40,7 +40,8 @@ struct CallCounts {
 /// The progress of the interpreter thread, as one shard has observed it.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScriptProgress {
-    /// While calls are pending: the number of finished calls, and the time since which that number has not changed.
+    /// The number of finished script calls, and the time since which that number has not changed. `None` while no calls
+    /// are pending.
     waiting: Option<(u64, Instant)>,
     is_stuck: bool,
 }

@@ -1,4 +1,8 @@
-//! The agreed topology on this node: saves it to disk and passes it to all shards. [`join`] covers how a new node joins a cluster.
+//! Saves the topology that the cluster has agreed on to disk, and passes it to all shards. [`join`] covers how a new
+//! node joins a cluster.
+//!
+//! A dedicated thread does both for shard 0. On `keep`, it writes the consensus state to disk and answers `kept`. On
+//! `adopt`, it sends a decided topology to every shard.
 //!
 //! ```text
 //! shard 0 ──keep──► this thread: disk ──kept──► shard 0        shard 0 ──adopt──► this thread ──► every shard
@@ -32,7 +36,7 @@ use crate::shard::reactor::Reactor;
 /// A task for the thread that persists the topology.
 #[derive(Debug)]
 pub(crate) enum TopologyTask {
-    /// Save the state durably, and report the result to the first shard.
+    /// Save the state of the topology consensus durably, and report the result to shard 0.
     Keep(Box<DurableState>),
     Adopt(Box<Topology>),
 }
@@ -64,15 +68,16 @@ pub fn stored_access(data: &Path, keyring: &Keyring) -> Option<Access> {
 /// The topology with which a node starts.
 pub(crate) struct StartTopology {
     pub(crate) durable_state: DurableState,
-    /// The node founds the cluster with this start, so no data can exist elsewhere.
+    /// True if this start creates a new cluster, in which case no other node can hold data yet.
     pub(crate) is_founding: bool,
     /// The operator's command that founded the cluster, if any. It is answered once the topology is durable.
     pub(crate) order: Option<FoundingOrder>,
     pub(crate) tls: Arc<NodeTls>,
 }
 
-/// Determines the topology from the data directory, a cluster to join, or a command to found one. Sets the cluster's
-/// keyspaces and virtual nodes in `config`.
+/// Determines the topology with which the node starts. It comes from the data directory, from a cluster that the node
+/// joins, or from an operator's command to create a new cluster. Also copies the cluster's keyspaces and virtual node
+/// settings into `config`.
 pub(crate) fn find(
     config: &mut NodeConfig,
     on_step: OnStep<'_>,
@@ -160,7 +165,7 @@ impl Outlook {
         Arc::clone(&self.view.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Replaces the view by a later one and sends it to every shard.
+    /// Replaces the node's view of the cluster with `view` and sends it to every shard, if `view` has a newer epoch.
     fn adopt(&self, view: ClusterView, mesh: &Mesh) {
         let mut current = self.view.lock().unwrap_or_else(PoisonError::into_inner);
         if current.epoch < view.epoch {
@@ -183,8 +188,11 @@ impl Outlook {
     }
 }
 
-/// The body of the topology thread: saves and distributes topologies for the first shard until that shard stops. The
-/// members know this node by its data directory id `disk`, or possibly still by the previous id `replaces`.
+/// Runs the topology thread, which saves topologies and distributes them to all shards on behalf of shard 0, until that
+/// shard stops.
+///
+/// `disk` is the ID of this node's data directory. `replaces` is the previous ID, under which the other members may
+/// still know this node.
 pub(crate) fn keep(
     (directory, keyring): (PathBuf, Keyring),
     (me, disk, replaces): (NodeId, u64, u64),

@@ -101,7 +101,8 @@ pub(super) fn polled<T: AsFd>(io: T) -> io::Result<Polled<T>> {
     Polled::new(&EventLoop::current().poller, io)
 }
 
-/// Yields to other tasks once the current task has used up its step budget for this turn.
+/// Yields to other tasks if the current task has already called this function `STEPS_PER_TURN` times in its current
+/// poll.
 pub(crate) async fn yield_if_needed() {
     let steps_left = EventLoop::with_current(|event_loop| {
         let left = event_loop.steps_left.get();
@@ -141,8 +142,8 @@ impl EventLoop {
         CURRENT.try_with(|current| current.borrow().as_ref().map(call)).ok().flatten()
     }
 
-    /// Polls a task by calling `poll` with a fresh yield budget. If `main` has already returned, completes the task
-    /// without polling it.
+    /// Polls a task by calling `poll`, after resetting the number of `yield_if_needed` calls that the task may make
+    /// without yielding. If the executor's main future has already finished, returns `Ready` without polling the task.
     pub(super) fn poll_task(&self, poll: impl FnOnce() -> Poll<()>) -> Poll<()> {
         if self.has_ended.get() {
             return Poll::Ready(());
@@ -181,7 +182,8 @@ impl EventLoop {
         }
     }
 
-    /// Checks the io_uring completion queues in memory, which saves the `epoll_wait` that would report them.
+    /// Wakes the tasks that wait for disk reads that have finished. It checks the io_uring completion queues directly
+    /// in memory, which avoids an `epoll_wait` call.
     fn announce_completed_reads(&self) {
         self.rings.borrow_mut().retain(|ring| ring.upgrade().inspect(|ring| ring.announce_completed()).is_some());
     }

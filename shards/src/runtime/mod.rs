@@ -1,7 +1,8 @@
-//! Executors and what their tasks wait for: sockets, timers, reads from the device, and the log's disk, which has a thread of its own.
+//! The async runtime: executors, and the sockets, timers and disk reads that their tasks wait for. The file operations
+//! of the write-ahead log run on a separate thread.
 //!
-//! A [`scheduler`] polls the tasks, and [`event_loop`] waits for everything. The rest of the crate uses glommio only through this module, so that it
-//! can be replaced here. All `unsafe` code is in [`raw`].
+//! A [`scheduler`] polls the tasks, and [`event_loop`] waits for all events. The rest of the crate uses glommio only
+//! through this module, so that it can be replaced here. All `unsafe` code is in [`raw`].
 
 mod alarm;
 mod device_reader;
@@ -39,7 +40,8 @@ pub(crate) use sleep::sleep;
 pub(crate) use stream::Stream;
 pub(crate) use thread_disk::ThreadDisk;
 
-/// Scheduler time slice of latency-critical threads on a contended core: the minimum that Linux grants.
+/// The time slice that latency-critical threads request from the Linux scheduler, which matters when threads compete
+/// for a CPU core. It is the shortest slice that Linux grants.
 const SHORT_SLICE: Duration = Duration::from_micros(100);
 
 /// Gives the current thread scheduling precedence over store threads, which run for milliseconds at a time. Meant for

@@ -1,10 +1,10 @@
 //! Page-aligned buffers for direct I/O.
 //!
-//! Large buffers use huge pages where the kernel grants them. The kernel then pins one page for a write instead of
-//! hundreds, and the disk gets a single request, whereas many disks cannot take that many scattered pages in one
-//! request.
+//! Large buffers use huge pages where the kernel grants them. For a write, the kernel then pins one page instead of
+//! hundreds. The disk also gets a single request, which is often impossible with hundreds of scattered pages.
 //!
-//! The memory of the last buffer is kept for the next one. Otherwise it would be faulted in again with each batch.
+//! The memory of a dropped buffer is kept for the next buffer. Otherwise each batch of log writes would cause new page
+//! faults.
 
 use core::alloc::Layout;
 use core::ops::{Deref, DerefMut};

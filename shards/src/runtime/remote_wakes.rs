@@ -1,5 +1,8 @@
 //! Cross-thread wake-ups of an executor's tasks.
 //!
+//! The diagram shows the executor's states; `called` means that another thread has woken one of its tasks. A working
+//! executor notices this before it sleeps. A sleeping executor is woken through an eventfd.
+//!
 //! ```text
 //!          a thread wakes a task
 //! working ──────────────────────► called ─► working    seen before the executor sleeps

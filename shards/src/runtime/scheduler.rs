@@ -18,8 +18,10 @@ use super::task_queue;
 const IO_MEMORY_BYTES: usize = 64 << 10;
 /// The number of entries in each of glommio's io_uring rings.
 const RING_DEPTH: usize = 256;
-/// glommio's preemption interval, after which it polls its rings even if tasks are ready. It is long because glommio
-/// 0.9.0 sleeps for ever if the interval expires between the start of the timer and the first check of the queues.
+/// glommio's preemption interval, after which it polls its io_uring rings even if tasks are ready.
+///
+/// The interval is long to avoid a hang in glommio 0.9.0. That version sleeps forever if the interval expires after it
+/// has started the timer but before it first checks its queues.
 const PREEMPT_AFTER: Duration = Duration::from_hours(1);
 
 pub(super) enum Scheduler {

@@ -1,4 +1,5 @@
-//! A task as the scheduler polls it, and its waker, which works on all threads.
+//! The wrapper that the scheduler polls for each spawned task. It gives the task a waker that can be used from any
+//! thread.
 
 use core::future::Future;
 use core::pin::Pin;

@@ -40,7 +40,7 @@ pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
     }
 }
 
-/// True inside [`run`].
+/// True if the current thread is executing the task queue's [`run`] loop.
 pub(super) fn is_running() -> bool {
     current().is_some()
 }

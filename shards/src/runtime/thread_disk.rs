@@ -3,10 +3,10 @@
 //! ```text
 //! executor ──job──► disk-N: pwrite, fdatasync ──outcome, one wake──► executor
 //! ```
-//! A durable write takes one round trip to this thread. With io_uring it would take two, each of which parks the
-//! executor: one for the write, and one for the sync, which the kernel hands to a thread anyway. `O_DSYNC` would
-//! combine the two, but lets the kernel wait for the flush on the executor's own thread. A hung disk blocks only the
-//! disk thread.
+//! A durable write takes one round trip to this thread. With io_uring it would take two, one for the write and one for
+//! the sync, and the executor would park for each. The kernel hands the sync to a thread anyway. `O_DSYNC` would
+//! combine write and sync, but the kernel could then block the executor's own thread until the flush completes. With a
+//! separate thread, a hung disk blocks only that thread.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,7 +1,7 @@
 //! Tracks the clients that connect without a login, so that an operator can find them before requiring logins.
 //!
-//! A client counts while it is connected and for an hour after that, or after its last HTTP request. Clients of one machine that give the
-//! same name count as one.
+//! A client stays listed while it is connected, and for an hour after it disconnects or makes its last HTTP request.
+//! Clients on the same machine that give the same name are listed as one.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -50,8 +50,8 @@ impl AnonymousClients {
         self.enter(address, name, Instant::now());
     }
 
-    /// Records an anonymous connection, which counts as open while the returned guard lives. `None` for connections
-    /// from a REST port, which records its own callers.
+    /// Records a connection without a login, which counts as open while the returned guard lives. Returns `None` for
+    /// the internal connections of a node's REST server, because that server records its HTTP clients itself.
     pub(crate) fn connect(&self, address: IpAddr, name: &str) -> Option<Connected> {
         (name != REST_CLIENT_NAME).then(|| self.enter(address, name, Instant::now()))
     }
@@ -78,7 +78,8 @@ impl AnonymousClients {
         presence.connections.clone()
     }
 
-    /// The number of clients: at most [`ANONYMOUS_CLIENTS_MAX`], even if there are more.
+    /// Returns the number of recorded anonymous clients. At most [`ANONYMOUS_CLIENTS_MAX`] are recorded, so the true
+    /// number can be higher.
     pub(crate) fn count(&self) -> u32 {
         let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         prune(&mut clients, Instant::now());

@@ -54,7 +54,8 @@ struct Current {
     key: KeyPair,
     authority: Option<Authority>,
     hosts: BTreeSet<String>,
-    /// The operator's certificate and its files. If set, clients get it unless they ask for the issued one.
+    /// The certificate that the operator has provided, with the paths of its files. If it is set, clients receive it,
+    /// unless they ask for the certificate that the node has issued for itself.
     operators: Option<(CertificateFiles, Arc<CertifiedKey>)>,
     /// The certificate that the node has issued for itself.
     certificate: Arc<CertifiedKey>,
@@ -195,7 +196,9 @@ impl Issued {
 }
 
 impl Current {
-    /// Returns the certificate for a client. Renews the issued certificate first if it is old.
+    /// Chooses the certificate to present to a client: the operator's certificate if there is one and `wants_issued` is
+    /// false, and otherwise the one that the node issues for itself. The node's own certificate is renewed first if it
+    /// is old.
     fn choose(&mut self, wants_issued: bool) -> Arc<CertifiedKey> {
         if let Some((_, certificate)) = self.operators.as_ref().filter(|_| !wants_issued) {
             return Arc::clone(certificate);

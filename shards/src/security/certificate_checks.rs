@@ -1,6 +1,7 @@
-//! Examines an operator's certificate with the verifier that clients use.
+//! Checks the TLS certificate that an operator has provided, using the same verifier as clients.
 //!
-//! A chain need not contain its root, so only what the chain itself shows is checked.
+//! A certificate chain need not include its root certificate, so the checks cover only what can be verified from the
+//! chain alone.
 
 use core::time::Duration;
 

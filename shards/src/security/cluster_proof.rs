@@ -12,8 +12,8 @@ pub(crate) type Binding = [u8; 32];
 /// The label under which TLS exports the channel binding.
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// The HMAC keys with which nodes prove that they know the cluster key, one per cluster key and in the same order.
-/// Empty if no cluster key is set.
+/// The HMAC keys with which a node proves that it knows a cluster key (a secret shared by the nodes). There is one HMAC
+/// key for each cluster key, in the same order. The list is empty if no cluster key is set.
 #[derive(Debug)]
 pub(crate) struct ClusterProof(Vec<Key>);
 
@@ -29,8 +29,8 @@ impl ClusterProof {
         ClusterProof(keys.map(|key| Key::new(HMAC_SHA256, &key.derive("rondo join"))).collect())
     }
 
-    /// True if this node has a cluster key, and therefore requires nodes that are unknown to the cluster to prove that
-    /// they have it too.
+    /// True if this node has a cluster key (a shared secret). Nodes that are unknown to the cluster must then prove
+    /// that they have the key too.
     pub(crate) fn is_needed(&self) -> bool {
         !self.0.is_empty()
     }
@@ -40,8 +40,8 @@ impl ClusterProof {
         self.0.len().max(1)
     }
 
-    /// Builds the cluster key proof for an outgoing connection. A connection carries one proof, so each `attempt` uses
-    /// the next key.
+    /// Builds the proof that this node knows the cluster key, for an outgoing connection. A connection can carry only
+    /// one proof, so a node with several keys tries them in turn: `attempt` selects the key.
     pub(crate) fn call(&self, binding: &Binding, attempt: usize) -> Option<PeerProof> {
         self.0.get(attempt % self.attempts()).map(|key| prove(key, Side::Caller, binding))
     }
@@ -53,7 +53,8 @@ impl ClusterProof {
         Some(prove(key, Side::Called, binding))
     }
 
-    /// Checks the answer to [`ClusterProof::call`].
+    /// True if `answer`, the peer's reply to the proof from [`ClusterProof::call`], proves that the peer knows a
+    /// cluster key.
     pub(crate) fn accepts(&self, binding: &Binding, answer: &PeerProof) -> bool {
         self.0.iter().any(|key| is_right(key, Side::Called, binding, answer))
     }

@@ -18,19 +18,23 @@ use rondo_storage::StoreStats;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::MEMORY_PART_BYTES_SMALL;
 
-/// Target size of a node's caches, as a multiple of the memory headroom. A node that is alone on its machine reaches
-/// its budget (half of the machine's memory) long before this target.
+/// The target size of a node's caches, as a multiple of the memory headroom (the available memory beyond a reserve). If
+/// a node is alone on its machine, its memory budget of half the machine stops the caches long before they reach this
+/// target.
 const HEADROOM_MULTIPLE: i64 = 8;
-/// Each update grows the cache by the excess memory headroom divided by this number. Growth is slow because other nodes
-/// share the headroom, which is measured only at every fifth update.
+/// The divisor that slows the growth of the object cache. When more memory is available than the cache's current size
+/// calls for, each update of the limit grants the surplus divided by this number. Growth is slow because other nodes
+/// compete for the same memory, and because available memory is measured only at every fifth update.
 const GROWTH_PARTS: i64 = 32;
-/// When the memory headroom is too small, each update shrinks the cache by the shortfall divided by this number.
+/// The divisor that slows the shrinking of the object cache. When less memory is available than the cache's current
+/// size calls for, each update of the limit takes away the shortfall divided by this number.
 const SHRINK_PARTS: i64 = 8;
 
 #[derive(Clone, Debug)]
 pub(crate) struct CacheLimit {
     own_bytes: usize,
-    /// The memory budget of the filters, whose unused part the cache may borrow. 0 means that borrowing is disabled.
+    /// The memory budget of the Bloom filters, in bytes. The cache may borrow the part that the filters do not use. 0
+    /// means that borrowing is disabled.
     borrowable_bytes: usize,
     shards: i64,
     headroom: Arc<AtomicI64>,

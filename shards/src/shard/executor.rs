@@ -138,8 +138,8 @@ fn close_sockets(reactor: &SharedReactor) {
 }
 
 impl Reactor {
-    /// Handles one batch of replies from another core, after prefetching their data. Stops early once enough output for
-    /// clients has accumulated.
+    /// Handles one batch of replies from another shard, after prefetching their data into the CPU cache. Stops early if
+    /// much output is already waiting to be sent to clients.
     fn take_replies(&mut self, replies: &mut IntoIter<MeshReply>) {
         for (origin, reply, _) in replies.as_slice().iter().take(FETCHED_TOGETHER_MAX) {
             self.clients.prefetch_remote_call(*origin, reply);

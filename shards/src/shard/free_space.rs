@@ -37,8 +37,9 @@ struct Reading {
 }
 
 impl Reading {
-    /// Classifies the free space as sufficient or not, with hysteresis relative to the previous state `before`.
-    /// `keep_free_bytes` is capped at an eighth of the disk.
+    /// Decides whether the file system has enough free bytes and inodes. `keep_free_bytes` is the required free space,
+    /// capped at an eighth of the disk. If the previous result `before` was a shortage, the thresholds are higher, so
+    /// that the result does not flap.
     fn judge(self, before: Room, keep_free_bytes: u64) -> Room {
         let keep = keep_free_bytes.min(self.total_bytes / 8);
         let (bytes_needed, inodes_needed) =
@@ -56,8 +57,8 @@ impl Reading {
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
-    /// Encodes which variant of [`Room`] applies. It is stored after the other fields, so that a reader sees their
-    /// values.
+    /// A number that encodes the state of the free space, as a variant of [`Room`]. The monitoring thread writes it
+    /// last, so that a reader who sees it also sees the new values of the other fields.
     kind: AtomicU64,
     /// When the running file system check began, as microseconds since `started`, plus one. 0 means that no check is
     /// running.
@@ -93,7 +94,7 @@ impl FreeSpace {
         }
     }
 
-    /// Duration of the check in progress; `None` if there is none.
+    /// Returns how long the current file system check has been running, or `None` if no check is running.
     pub(crate) fn looking_for(&self) -> Option<Duration> {
         let since = Duration::from_micros(self.looking_since.load(Ordering::Acquire).checked_sub(1)?);
         Some(self.started.0.elapsed().saturating_sub(since))

@@ -11,8 +11,8 @@ use crate::limits::WOUNDED_VNODES_NAMED_MAX;
 pub(crate) struct Losses {
     wounds: usize,
     losses: usize,
-    /// The count of repairs from incomplete replicas at the last check, and the count last logged. A count is logged
-    /// once it has stopped changing.
+    /// Two readings of the counter of repairs from replicas that were missing data themselves: its value at the last
+    /// check, and the value last logged. A new value is logged only after it has stopped changing.
     uncertain: (u64, u64),
 }
 

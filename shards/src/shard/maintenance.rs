@@ -20,8 +20,8 @@ impl Maintenance {
 }
 
 impl Reactor {
-    /// Asks the store thread to measure the sizes of the shard's files. If its job queue is full, the result channel
-    /// closes and the shard asks again.
+    /// Asks the store thread to measure the sizes of the shard's files. If that thread's queue is full, the request is
+    /// dropped; the shard notices the closed result channel and asks again.
     pub(crate) fn measure_files(&mut self) {
         let (answer, sizes) = flume::bounded(1);
         self.maintenance.sizes = Some(sizes);

@@ -1,9 +1,10 @@
-//! Message passing between the cores of one node.
+//! Message passing between the shards of one node, each of which runs on its own CPU core.
 //!
-//! Each core has one inbox for work and one for replies, so that queued work never blocks replies. In each turn of its
-//! event loop, a core sends every other core at most one batch of each kind. Sending never blocks. If the work inbox is
-//! full, the requests are answered with `Busy`. If the reply inbox is full, the sender keeps the replies and retries;
-//! their number is bounded by the requests in progress.
+//! Each shard has one inbox for work and one for replies, so that queued work never blocks replies. In each turn of its
+//! event loop, a shard sends every other shard at most one batch of each kind.
+//!
+//! Sending never blocks. If the work inbox is full, the requests are answered with `Busy`. If the reply inbox is full,
+//! the sender keeps the replies and retries. It cannot hold more replies than there are requests in progress.
 
 use core::fmt;
 use std::os::fd::OwnedFd;
@@ -45,7 +46,7 @@ pub(crate) enum FirstMessage {
     Peer(Box<rondo_protocol::cluster::links::Caller>),
 }
 
-/// A closure sent to another core, which runs it in the next turn of its event loop.
+/// A closure sent to another shard, which runs it in the next turn of its event loop.
 pub(crate) struct ShardTask(Box<dyn FnOnce(&mut Reactor) + Send>);
 
 impl ShardTask {
@@ -73,24 +74,25 @@ pub(crate) enum WaitForRoom {
 
 #[derive(Debug)]
 pub(crate) enum Inbound {
-    /// Requests whose keys this core owns.
+    /// Client requests forwarded to this shard because it owns their keys.
     Requests(Vec<ClientRequest>),
-    /// A connection handed over to this core, because its first message requested this shard.
+    /// A connection handed over to this shard, because the connection's first message asked for this shard.
     Connection(Box<HandedConnection>),
     Task(ShardTask),
 }
 
-/// A reply and its timings, sent to the core that owns the client's connection.
+/// A reply and its timings, sent to the shard that owns the client's connection.
 pub(crate) type MeshReply = (Origin, DataReply, RequestTimings);
 
-/// The receivers of one core's work and reply channels.
+/// The receiving ends of one shard's two channels: one for work and one for replies.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     pub(crate) work: Receiver<Inbound>,
     pub(crate) replies: Receiver<Vec<MeshReply>>,
 }
 
-/// The senders to the inboxes of all cores, together with the batches collected in the current turn of the event loop.
+/// The sending ends of the inboxes of all shards on this node. It also holds the batches of messages collected for them
+/// in the current turn of the event loop.
 #[derive(Debug)]
 pub(crate) struct Mesh {
     routes: Vec<Route>,
@@ -105,7 +107,8 @@ struct Route {
 }
 
 impl Mesh {
-    /// Returns the inboxes of `shards` cores, and the sending ends to all of them.
+    /// Creates the channels between `shards` shards. Returns a handle that can send to all of them, and the inbox of
+    /// each.
     pub(crate) fn new(shards: usize) -> (Mesh, Vec<Inbox>) {
         Mesh::with_bounds(shards, INBOX_BATCHES_MAX, REPLY_BATCHES_MAX)
     }
@@ -158,7 +161,8 @@ impl Mesh {
         (0..).zip(&self.routes).map(|(index, _)| ShardIndex(index))
     }
 
-    /// Sends `task` to a core, which runs it.
+    /// Sends the closure `task` to `shard`, which runs it. `wait` determines how long to wait if that shard's inbox is
+    /// full.
     pub(crate) fn run(&self, shard: ShardIndex, wait: WaitForRoom, task: impl FnOnce(&mut Reactor) + Send + 'static) {
         let (inbox, task) = (&self.routes[usize::from(shard.0)].work, Inbound::Task(ShardTask(Box::new(task))));
         match wait {
@@ -168,7 +172,7 @@ impl Mesh {
         }
     }
 
-    /// Sends all queued requests and replies to the other cores. Requests whose destination inbox is full are moved to
+    /// Sends all queued requests and replies to the other shards. Requests whose destination inbox is full are moved to
     /// `refused`.
     pub(crate) fn flush(&mut self, refused: &mut Vec<ClientRequest>) {
         for route in &mut self.routes {
@@ -178,7 +182,8 @@ impl Mesh {
     }
 }
 
-/// Appends `item` to the current turn's batch, allocating on first use, so that an unused route holds no memory.
+/// Appends `item` to a batch of messages for another shard. The batch is allocated on first use, so that no memory is
+/// held for a shard to which nothing is sent.
 fn push<T>(batch: &mut Vec<T>, item: T) {
     if batch.capacity() == 0 {
         batch.reserve(MESH_BATCH_ITEMS_FIRST);

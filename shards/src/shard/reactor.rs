@@ -1,11 +1,12 @@
-//! The event loop of one core. It performs the outputs of the driver and makes no decisions itself.
+//! The event loop of one shard. The *driver*, the shard's I/O-free logic, makes all decisions; this loop only performs
+//! the actions that the driver outputs.
 //!
 //! A *turn* is one pass of the loop, in which all tasks that have input, such as those of ready sockets, run one after
-//! the other. Each input (bytes from a socket, an inbox batch, a result of the log) is passed to the driver, and each
-//! output is performed immediately. At the end of the turn, the buffered output is flushed: one send per client, one
-//! send per peer, one batch per core and one batch for the log.
+//! the other. Each input (bytes from a socket, a batch from another shard, a result of a log write) is passed to the
+//! driver, and each output is performed immediately. At the end of the turn, the buffered output is flushed: one send
+//! per client, one send per peer, one batch per other shard and one batch for the log.
 //!
-//! Tasks borrow the reactor only for the duration of a call, never across an `await`.
+//! Tasks borrow the reactor (the loop's state) only for the duration of a call, never across an `await`.
 
 use core::any::Any;
 use core::cell::RefCell;
@@ -45,7 +46,7 @@ use crate::status::catch_up::CatchUp;
 use crate::status::counters::Counters;
 use crate::status::watch::ShardWatch;
 
-/// The event loop state of one core: its shard's driver, connections, channels and counters.
+/// The state of one shard's event loop: its driver (the I/O-free logic), connections, channels and counters.
 #[derive(Debug)]
 pub(crate) struct Reactor {
     pub(crate) index: ShardIndex,
@@ -80,7 +81,8 @@ pub(crate) struct Reactor {
     pub(crate) catch_up: CatchUp,
     pub(crate) losses: Losses,
     pub(crate) load: Load,
-    /// Threads that wait for a key inspection; bounded by the core's limit on operations.
+    /// Threads that are waiting to learn what the replicas of a key store. Their number is bounded by the protocol
+    /// state machine's limit on concurrent operations.
     pub(crate) inspections: WaitingThreads<KeyInspected>,
     /// Threads that wait for the outcome of a topology change.
     pub(crate) changes: WaitingThreads<ChangeOutcome>,
@@ -91,7 +93,8 @@ pub(crate) struct Reactor {
     /// The next task for the log writer, which is woken through `log_notify`.
     pub(crate) log_task: Option<LogTask>,
     pub(crate) log_notify: Rc<Notify>,
-    /// True during a call into the driver. A panic then is fatal for the shard, not just for the connection.
+    /// True during a call into the driver (the shard's I/O-free logic). A panic during such a call terminates the whole
+    /// shard, instead of just closing one connection.
     pub(crate) is_inside_core: bool,
     pub(super) outputs: Outputs,
     /// Peer sockets with unsent messages, to be flushed at the end of a turn of the event loop. See
@@ -138,8 +141,8 @@ impl SharedReactor {
         })
     }
 
-    /// Like [`SharedReactor::with`], but returns `None` if `call` panics. A panic inside the core or the store ends the shard, because their
-    /// state is unknown afterwards.
+    /// Like [`SharedReactor::with`], but returns `None` if `call` panics. A panic inside the protocol state machine or
+    /// the store still terminates the shard, because their state is unknown afterwards.
     pub(crate) fn guarded<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> Option<R> {
         catch_unwind(AssertUnwindSafe(|| self.with(call))).map_err(|panic| self.survive(panic)).ok()
     }
@@ -231,10 +234,11 @@ impl Reactor {
         }
     }
 
-    /// Ends the current turn of the event loop early if it has reached a size limit. Must be called after each input.
+    /// Ends the current turn of the event loop early if the turn has accumulated too much input or output. Must be
+    /// called after each input.
     ///
-    /// A larger batch would save nothing, would delay the replies to the first clients, and could overflow a peer's
-    /// send buffer, which drops messages.
+    /// A longer turn would gain nothing from batching, and would delay the replies to the first clients. It could also
+    /// overflow a peer's send buffer, in which case messages are dropped.
     pub(crate) fn end_turn_if_full(&mut self) {
         if TURN_BYTES_MAX <= self.received
             || TURN_REQUESTS_MAX <= self.begun
@@ -265,7 +269,8 @@ impl Reactor {
         shard_of(self.driver.view().ring.vnode(key.token()), self.local.shards)
     }
 
-    /// Calls the driver and performs its outputs.
+    /// Runs `call` on the driver (the shard's I/O-free logic), and then performs the actions that the driver has
+    /// requested.
     pub(crate) fn drive<T>(&mut self, call: impl FnOnce(&mut rondo_driver::Shard, Now, &mut Outputs) -> T) -> T {
         let mut outputs = core::mem::take(&mut self.outputs);
         self.is_inside_core = true;
@@ -304,7 +309,7 @@ impl Reactor {
         self.gathered = requests;
     }
 
-    /// Answers a request through the core that has its connection.
+    /// Sends the reply to a request through the shard that owns the client's connection.
     pub(crate) fn reply(&mut self, answer: MeshReply) {
         let home = Destination::from_origin(answer.0).home;
         if home == self.index {

@@ -20,11 +20,11 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::shard::slow_requests;
 use crate::status::watch::ShardReport;
 
-/// Time between two ticks: short compared with the 10 ms that a request may take at worst, and long compared with the 2
-/// us that a tick costs.
+/// The time between two ticks (the shard's periodic checks of deadlines). It is short compared with the 10 ms that a
+/// request may take at worst, and long compared with the 2 microseconds that a tick costs.
 const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The executor counts as stalled if a tick is later than this.
+/// The executor counts as stalled if its periodic tick is late by more than this duration.
 const STALL: Duration = Duration::from_millis(100);
 
 /// Longest time between two ticks of an idle shard.
@@ -44,7 +44,7 @@ pub(crate) struct Ticks {
 }
 
 impl Ticks {
-    /// Schedules the next tick for `idle_time` from now, or for one tick interval from now if that is longer.
+    /// Schedules the next tick. The delay from `now` is `idle_time`, but at least one tick interval.
     fn plan(&mut self, now: Instant, idle_time: Duration) {
         self.due = Some(now + idle_time.max(TICK_INTERVAL));
     }
@@ -209,7 +209,7 @@ impl Reactor {
         self.watch.set_in_flight(self.unanswered());
     }
 
-    /// Client requests that wait for an answer from this core or another one.
+    /// Returns the number of client requests that are waiting for an answer from this shard or another one.
     fn unanswered(&self) -> usize {
         self.clients.calls().max(self.driver.core().in_flight())
     }

@@ -7,21 +7,22 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::stats::Stats;
 use rondo_protocol::wire::SyncState;
 
-/// Grace period after startup during which an unreachable replica counts as not yet compared. Links need a moment to
-/// open, and a client may be waiting for the node to report that it is in sync.
+/// How long after startup an unreachable replica still counts as one that this shard has to catch up with. Links need a
+/// moment to open, and without this grace period a waiting client could be told too early that the node is in sync.
 const REACH_KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CatchUp {
-    /// When the remaining work last increased. `whole` is the amount of work at that time.
+    /// The time at which the number of pending comparisons with other replicas last increased. The field `whole` holds
+    /// that number as it was then.
     since: Instant,
     whole: u64,
     left: u64,
 }
 
 impl CatchUp {
-    /// Computes the shard's sync state (its progress in catching up) from the core's counters. `now` is measured from
-    /// the start of the node.
+    /// Computes how far the shard has caught up with the other replicas, from the protocol's counters in `stats`. `now`
+    /// is measured from the start of the node.
     pub(crate) fn look(&mut self, stats: &Stats, now: Instant) -> SyncState {
         let is_reach_known = REACH_KNOWN_AFTER <= now - Instant::default();
         let left = stats.pairs_behind - if is_reach_known { stats.pairs_put_off } else { 0 };

@@ -11,15 +11,15 @@ pub struct Counters {
     pub client_bytes_out: u64,
     pub peer_bytes_in: u64,
     pub peer_bytes_out: u64,
-    /// Connections closed without a reply, because too many arrived at the same time or the requested core had no
-    /// capacity.
+    /// The number of connections closed without a reply. Either too many arrived at the same time, or the inbox of the
+    /// requested shard was full.
     pub connections_refused: u64,
     /// Connections moved to another shard of this node.
     pub connections_handed_over: u64,
     /// Connections closed because of malformed frames.
     pub connections_malformed: u64,
-    /// Connections evicted to make space for new ones before they had identified themselves. The first count is for
-    /// clients, the second for peers.
+    /// The number of connections that were closed during their handshake to make space for newer ones. The first count
+    /// is for clients, the second for peers.
     pub arrivals_evicted: [u64; 2],
     /// Connections that did not send HELLO in time.
     pub handshakes_late: u64,
@@ -27,7 +27,7 @@ pub struct Counters {
     pub accept_failures: u64,
     /// Requests forwarded to the shard that owns their key.
     pub mesh_forwards: u64,
-    /// Requests answered `Busy` because the owner's inbox was full.
+    /// The number of requests answered with `Busy` because the inbox of the shard that owns the key was full.
     pub mesh_full: u64,
     /// Messages to peers dropped because the outbox was full or the link down.
     pub outbox_drops: u64,
@@ -39,7 +39,8 @@ pub struct Counters {
     pub peers_silent: u64,
     /// How often a peer's shard became impossible to connect to, or its link broke.
     pub peers_lost: u64,
-    /// Ticks that came more than 100 ms late: the executor was stalled.
+    /// The number of times that the shard's periodic tick ran more than 100 ms late, which means that the executor was
+    /// stalled.
     pub stalls: u64,
     /// Turns of the event loop that took longer than a millisecond, whether the shard was working or its thread was
     /// descheduled.

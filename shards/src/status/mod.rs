@@ -54,8 +54,8 @@ pub struct NodeStatus {
     pub troubles: Troubles,
     /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
-    /// The members that are delaying a due sweep (the expiry of old tombstones), and for how long. Such a member is
-    /// unreachable or has not compared all its data with the other replicas.
+    /// The members that are delaying the expiry of old tombstones (a *sweep*), and for how long. A member delays it by
+    /// being unreachable, or by not having compared all its data with the other replicas.
     pub sweep_blockers: Vec<(String, Duration)>,
     /// Upper bound of the node's memory, in bytes.
     pub memory_bound: u64,
@@ -110,7 +110,7 @@ pub struct ShardStatus {
 /// Storage statistics of one shard.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStatus {
-    /// Bytes not yet in the sorted store.
+    /// The size of the data in the memtables, which is not yet written to the sorted store, in bytes.
     pub memtable_bytes: u64,
     /// Bytes in the object cache.
     pub cache_bytes: u64,
@@ -123,9 +123,9 @@ pub struct StoreStatus {
     /// Batches of the log made durable.
     pub wal_syncs: u64,
     pub checkpoints: u64,
-    /// Time since the last checkpoint, initially since the start.
+    /// Seconds since the last checkpoint, or since startup if there has been none.
     pub checkpoint_age_seconds: u64,
-    /// Bytes of the filter in front of the sorted store.
+    /// The memory used by the Bloom filters that lookups check before reading the sorted store, in bytes.
     pub filter_bytes: u64,
     /// Bytes of the log's files on the disk.
     pub log_disk_bytes: u64,
@@ -187,7 +187,7 @@ pub struct PeerStatus {
     /// The peer's liveness according to gossip: `alive`, `partly` (some of its shards are suspected), `suspected`, or
     /// `unheard`.
     pub standing: &'static str,
-    /// The peer's shards that two members report as silent.
+    /// The peer's shards that are suspected to have failed, because two members report them as silent.
     pub suspected_shards: Vec<u16>,
     /// The members that the peer reports as unreachable.
     #[serde(skip)]
@@ -211,8 +211,8 @@ pub struct MemberSaid {
     pub in_flight: u32,
     /// The number of virtual nodes in which the member has lost data.
     pub wounded_vnodes: u32,
-    /// The number of replica pairs that the member has yet to compare (anti-entropy) after one of the two sides was
-    /// unavailable.
+    /// The number of anti-entropy comparisons that the member is behind on. It must compare each group of keys with
+    /// each other replica after a restart, or after either side was unreachable.
     pub pairs_behind: u32,
     /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,

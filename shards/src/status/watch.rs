@@ -29,7 +29,7 @@ use crate::status::counters::Counters;
 pub(crate) struct ShardWatch {
     ticked_at: AtomicU64,
     in_flight: AtomicU64,
-    /// The shard's [`SyncState`], packed as two 32-bit numbers per atomic.
+    /// How far the shard has caught up with other replicas: its [`SyncState`], packed as two 32-bit numbers per atomic.
     sync: [AtomicU64; 2],
     troubles: AtomicU64,
     ordered: AtomicU8,
@@ -65,8 +65,8 @@ pub struct ShardReport {
     pub peers: Vec<PeerReport>,
     /// The gossip state of the cluster's members. Only a node's first shard fills this in.
     pub members: Vec<MemberView>,
-    /// The members that are delaying a due sweep (the expiry of old tombstones), and for how long. Only a node's first
-    /// shard fills this in.
+    /// The members that are delaying the expiry of old tombstones (a *sweep*), and for how long. Only shard 0 sets this
+    /// field.
     pub sweep_blockers: Vec<(String, Duration)>,
     /// Approximate number of deleted objects whose tombstones are waiting for a sweep to expire them.
     pub dead_objects: u64,

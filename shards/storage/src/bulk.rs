@@ -25,7 +25,7 @@ pub struct RangeExport {
     pub range: (u128, u128),
     /// The page size limit: the export stops after reading this many bytes.
     pub bytes_max: usize,
-    /// Only routed keys that begin with one of these prefixes are exported.
+    /// The key prefixes to export. They are matched against routed keys, that is, keys prefixed with their keyspace.
     pub prefixes: Vec<Vec<u8>>,
     /// The tokens to skip, in sorted order, because the memtable has newer entries for them. See
     /// [`crate::ShardStore::tokens_in_memory`].
@@ -48,14 +48,15 @@ pub enum BulkChange {
     /// Adds the objects in pages of exported records, which must be ascending and disjoint. As with `Ingest`, existing
     /// objects are not overwritten.
     Import { chunks: Vec<Bytes>, accept: Accept },
-    /// Removes all keys in `ranges`. Fails if the store has a record after `upto`, which may be the only copy of a
-    /// write.
+    /// Removes all keys in `ranges`. Fails if the store has a record with a log sequence number above `upto`, because
+    /// that record may be the only copy of a write.
     Drop { ranges: Vec<(u128, u128)>, upto: Lsn },
 }
 
 impl RangeExport {
-    /// Reads the requested page of records. After an error it returns an empty, final page; the replica comparison that
-    /// follows every bulk transfer then reports the damage as a wound (a range with lost data).
+    /// Reads the requested page of records. After a read error, it returns an empty page that is marked as the last
+    /// one. The damage is not missed: the replicas compare their data after every bulk transfer, and that comparison
+    /// reports the range as lost.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
         let keep = |token: u128, routed: &[u8]| {
             let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(Planted::ReplacedIsExported);
@@ -70,7 +71,8 @@ impl RangeExport {
 }
 
 impl BulkChange {
-    /// Starts the change. The store must hold the records up to `durable`, and have no other write in progress.
+    /// Starts applying this change to the sorted store. The store must hold all log records up to the sequence number
+    /// `durable`, and have no other write in progress.
     pub(crate) fn begin(self, store: &mut dyn SortedStore, durable: Lsn) -> FlushTask {
         match self {
             BulkChange::Ingest(table) => store.ingest(&table),

@@ -16,12 +16,13 @@ use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, OptionsBuilder, Weighter};
 use std::sync::Arc;
 
-/// Memory overhead of a cache entry beyond its key and object, in bytes: the entry in a slab that may be half empty,
-/// its links, its index slot, and the headers of two allocations.
+/// The memory overhead of a cache entry beyond its key and object, in bytes. It covers the entry's slot in a slab, its
+/// list links, its slot in the hash index, and the headers of two allocations. Slots count twice, because the slab may
+/// be half empty.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 
-/// The number of stripes. A stripe is an equal slice of the token space, with a flag that tells whether the cache might
-/// hold absent-key entries in it.
+/// The number of equal slices (*stripes*) into which the cache divides the token space. For each stripe, a flag tells
+/// whether the cache might hold negative entries, which record that a key does not exist.
 const STRIPES: usize = 4096;
 
 fn stripe_of(token: u128) -> usize {
@@ -105,9 +106,11 @@ impl Weighter<Key, Known> for Charge {
 
 type Segment = Cache<Key, Known, Charge, RandomState>;
 
-/// The probation queue, which holds entries not read since their insertion, gets a segment's capacity divided by this
-/// number. Capacities are kept multiples of it, because `quick_cache` recomputes the queue's share at each capacity
-/// change, and rounding errors would add up.
+/// A cache segment's capacity divided by this number is the size of its probation queue, which holds the entries not
+/// read since their insertion.
+///
+/// Segment capacities are kept at multiples of this number. Otherwise rounding errors would add up, because
+/// `quick_cache` recomputes the queue's share whenever the capacity changes.
 const PROBATION_PARTS: u64 = 32;
 
 /// The cache of one shard.

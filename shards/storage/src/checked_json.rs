@@ -17,8 +17,8 @@ use serde::de::DeserializeOwned;
 pub(crate) struct CheckedJson {
     pub(crate) name: &'static str,
     pub(crate) version: u16,
-    /// The version used in a directory with encrypted files, if it differs. Programs without encryption support then
-    /// refuse the file as an unknown version.
+    /// The format version to write in a directory with encrypted files, if it differs from `version`. It makes older
+    /// programs without encryption support refuse the file, because they do not know that version.
     pub(crate) encrypted: Option<u16>,
     /// Earlier versions that are still read.
     pub(crate) earlier: &'static [u16],

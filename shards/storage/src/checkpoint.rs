@@ -1,5 +1,8 @@
 //! The steps of a checkpoint, from the frozen memtable to the removal of old log segments.
 //!
+//! The memtable is frozen and then written to the sorted store, off the store thread. After that, the manifest is
+//! replaced and old log segments are removed. Finally, `checkpointed` notifies the shard's store.
+//!
 //! ```text
 //! freeze ──► SortedStore::checkpoint, beside the store thread ──► finish_checkpoint: manifest, removal of old segments
 //!        ──► checkpointed

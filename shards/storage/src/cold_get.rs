@@ -1,6 +1,10 @@
 //! A key lookup in the runs (sorted files), written as a state machine without I/O: it requests pages, and its caller
 //! reads them.
 //!
+//! The lookup tries the runs from newest to oldest. If a run's Bloom filter matches, its sparse index (*fences*) gives
+//! the byte range (*window*) that could hold the key, and that range is read. `Slow` means that the store thread must
+//! repeat the lookup.
+//!
 //! ```text
 //! next run of the token ─► filter ─► fences ─► Read ─► records of the window ─► Done
 //!        ▲────────────────── no ────────────────────────── not there ┘      └─ any doubt ─► Slow
@@ -83,8 +87,8 @@ pub struct ColdGet {
     pub read: ColdRead,
     /// The snapshot of the store's runs, taken when the get began.
     pub(crate) view: KeyFilter,
-    /// The index of the run (sorted file) being read, among the runs that cover the token, oldest first. Runs with
-    /// lower indexes have yet to be searched.
+    /// The index of the run (sorted file) that is being read, in the oldest-first list of runs that cover the key's
+    /// token. The search goes from newest to oldest, so runs with lower indexes have yet to be searched.
     height: usize,
     window: Range<u64>,
 }

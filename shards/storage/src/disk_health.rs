@@ -115,7 +115,8 @@ pub struct DiskHealth {
     room: Room,
     /// The error of the last write, sync or checkpoint, if it failed and none has succeeded since.
     refusal: Option<(DiskTrouble, String)>,
-    /// True if the log's reserved disk space needs a refill, because it may have been used since the last one.
+    /// True if the log's reserved disk space may have been used since it was last refilled, and therefore needs a
+    /// refill.
     owes_reserve: bool,
     reserve_is_used_up: bool,
     /// When the write or sync in progress began.
@@ -226,8 +227,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records that the log has freed disk space. `has_lent` is true if the log's reserve may have shrunk and must be
-    /// refilled.
+    /// Records that the log has freed disk space. `has_lent` is true if the space may have come from the log's reserve
+    /// (space preallocated for a full disk), which must then be refilled.
     pub fn gave_room(&mut self, has_lent: bool) {
         self.busy_since = None;
         self.owes_reserve |= has_lent;
@@ -268,8 +269,8 @@ impl DiskHealth {
         self.refusal.is_none() || self.retry_at <= now
     }
 
-    /// True if it is time to refill the log's reserved space. The disk must also have space for a log segment, or the
-    /// reserve would be used up again immediately.
+    /// True if it is time to refill the log's reserve, the space preallocated for a full disk. This requires enough
+    /// free space for both the reserve and a new log segment; otherwise the reserve would be used up again immediately.
     pub fn may_refill(&self, now: Moment) -> bool {
         self.owes_reserve && self.retry_at.max(self.refill_at) <= now && self.has_room_for_more()
     }
@@ -296,7 +297,8 @@ impl DiskHealth {
             || bytes + CHECKPOINT_ROOM_BYTES <= self.room.free_bytes()
     }
 
-    /// True if a full disk lacks space even for the small files that are needed to free space.
+    /// True if the disk is so full that the log must give up part of its reserved space. Otherwise there is no space
+    /// for the small files that a checkpoint must write before it can free more.
     pub fn needs_reserve_for_relief(&self) -> bool {
         self.condition == DiskCondition::Full
             && self.room != Room::Unknown

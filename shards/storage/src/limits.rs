@@ -19,13 +19,14 @@ pub const BATCH_BYTES_WANTED: usize = 1024 * 1024;
 pub const BATCH_BYTES_MAX: usize = BATCH_BYTES_SOFT + OBJECT_BYTES_MAX + ROUTED_BYTES_MAX + PAGE_BYTES;
 /// Default size of a log segment, in bytes.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-/// The number of zero bytes written ahead of the log's end in a new segment. About sixty small batches then overwrite
-/// existing blocks, so their syncs need no commit of the file system's journal.
+/// The number of zero bytes written in advance beyond the end of the log in a new segment. The next sixty or so small
+/// batches then overwrite blocks that are already allocated, so syncing them does not commit the file system's journal.
 pub const AHEAD_BYTES: u64 = 256 * 1024;
-/// The largest log batch, in bytes, for which zeros are written ahead in the segment. For larger batches that would
-/// double the writes and save few syncs.
+/// The largest log batch, in bytes, after which the log still fills the following part of the segment with zeros to
+/// make later syncs cheaper. For larger batches, the zeros would double the bytes written and benefit few syncs.
 pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
-/// Assumed bytes per key when the first memtable is preallocated: objects of a kilobyte, including overhead.
+/// The assumed size of one memtable entry in bytes, including overhead. It is used to estimate the number of keys for
+/// which the first memtable is preallocated.
 pub const TABLE_BYTES_EACH: usize = 1024;
 /// The target size of one segment of the object cache, in bytes. At this size, growing its hash table takes a few
 /// milliseconds, and freeing it about ten.
@@ -34,14 +35,14 @@ pub const CACHE_SEGMENT_BYTES: usize = 128 << 20;
 pub const CACHE_SEGMENTS_MAX: usize = 256;
 /// Bytes that a shrinking object cache evicts in one step, which takes about a millisecond.
 pub const CACHE_TRIM_BYTES: usize = 2 << 20;
-/// The most keys for which the first memtable is preallocated, whatever its size limit: twelve megabytes of untouched
-/// memory.
+/// The maximum number of keys for which the first memtable is preallocated, regardless of its size limit. This many
+/// keys take twelve megabytes, which are not touched until they are used.
 pub const TABLE_KEYS_AHEAD_MAX: usize = 1 << 17;
 /// The number of entries that each append moves from a checkpointed memtable into the cache. This spreads the cost over
 /// many turns of the event loop.
 pub const SETTLE_ENTRIES: usize = 8;
-/// The largest object, in bytes, that counts as a delete if it has a purge time. This is enough for a tombstone with a
-/// version vector of a few dozen writers.
+/// The maximum size, in bytes, of an object that is treated as a tombstone. An object counts as one if it has a purge
+/// time and is no larger than this. The size is enough for a tombstone with a version vector of a few dozen writers.
 pub const TOMBSTONE_BYTES_MAX: usize = 1024;
 /// The most reads of uncached keys in one request to the store thread.
 pub const COLD_READS_MAX: usize = 1024;
@@ -60,19 +61,21 @@ pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
 /// Bytes that a scan reads ahead in each run.
 pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
-/// Size of a scan's first read of a run's summary, in bytes: about the entries of one page.
+/// The size, in bytes, of the first read that a scan makes in the summary (key index) of a run file. It covers roughly
+/// the entries needed for one page of scan results.
 pub const SCAN_FIRST_SUMMARY_BYTES: usize = 32 << 10;
 /// The number of scans whose read-ahead buffers are kept for their next page.
 pub const SCANS_REMEMBERED: usize = 8;
 /// The memory limit for the read-ahead buffers kept between scan pages, in bytes.
 pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
-/// The most keys that one page of a scan reads from the sorted store. This delays other reads by about a millisecond.
+/// The maximum number of keys that a scan reads from the sorted store for one page of results. Reading that many delays
+/// other reads by about a millisecond.
 pub const SCAN_ENTRIES_MAX: usize = 512;
-/// The cost that a scan charges for seeking to the start of a range in a dozen runs, expressed as the number of keys
-/// that take as long to read.
+/// The cost of starting a new token range in a scan, counted as a number of keys against the page's limit. Seeking to
+/// the start of a range in a dozen runs (sorted files) takes about as long as reading this many keys.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
-/// The cost that a scan for recent records charges for skipping 16 old entries, expressed as a number of listed keys.
-/// The scan counts 16 skipped entries as one entry of its page.
+/// The cost of skipping 16 old entries in a scan for recent records, expressed as the number of keys that cost as much
+/// to list. The unit is 16 because the scan counts 16 skipped entries as one entry towards its page limit.
 pub const SCAN_OLD_ENTRIES_COST: usize = 4;
 /// The maximum size of the keys and objects in one scan page, in bytes; only the last object can exceed it. It is
 /// limited because each object needs a separate read.
@@ -83,10 +86,11 @@ pub const STORE_QUEUE_MAX: usize = 256;
 pub const DISK_RETRY_MIN: Duration = Duration::from_millis(100);
 /// Longest retry delay: service should resume soon after the disk recovers.
 pub const DISK_RETRY_MAX: Duration = Duration::from_secs(2);
-/// Free space required to refill the log's reserve after the disk was full: the reserve plus one segment.
+/// The free disk space, in bytes, that is required before the log refills its reserve (space preallocated for a full
+/// disk). It is the size of the reserve plus one log segment.
 pub const REFILL_FREE_BYTES: u64 = SEGMENT_BYTES + RESERVE_BYTES;
-/// If a full disk has fewer free bytes than this, the log's reserve shrinks to make space for the small files of a
-/// checkpoint.
+/// The free space, in bytes, below which the log gives up part of its reserved disk space on a full disk. This lets a
+/// checkpoint write its small files.
 pub const RELIEF_FREE_BYTES: u64 = 4 << 20;
 /// The log's reserved disk space never shrinks below its full size divided by this number. The remainder is enough for
 /// a few hundred batches of deletes.
@@ -135,7 +139,8 @@ pub const BACKUP_READERS: usize = 8;
 /// The most bytes of parent backups that are verified before an incremental backup. Larger chains are sampled, with
 /// different files each time.
 pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;
-/// Longest manifest of a backup, in bytes: 2^16 vnodes with several runs each, plus a margin.
+/// The maximum size of a backup's manifest, in bytes. It is enough for 2^16 virtual nodes with several run files each,
+/// plus a margin.
 pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The most damaged keys or files that a report lists; all are counted.
 pub const BACKUP_LOSSES_MAX: usize = 1000;
@@ -143,41 +148,45 @@ pub const BACKUP_LOSSES_MAX: usize = 1000;
 pub const SCRUB_SEGMENT_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
 /// The most files that one walk of a data directory visits; a shard has a few hundred.
 pub const DIRECTORY_FILES_MAX: usize = 100_000;
-/// The maximum number of keys in a cluster key file. The file needs one key for each rotation that old files and
-/// backups have outlived. The keys are tried in order on each encrypted file.
+/// The maximum number of keys in a cluster key file. After a key rotation, the old key must stay in the file as long as
+/// any data file or backup is still encrypted under it. The keys are tried in order on each encrypted file.
 pub const CLUSTER_KEYS_MAX: usize = 16;
 /// Longest cluster key file, in bytes; a longer file cannot be a key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// Measured memory overhead of one name in sled, in bytes, in addition to its key. sled's cache accounts for only a
-/// fifth of that, so memory is bounded by limiting the number of names.
+/// The measured memory overhead, in bytes, of one key name that the catalogue stores in sled, in addition to the key's
+/// own length. sled's cache limit accounts for only a fifth of this overhead, so the catalogue bounds its memory by
+/// limiting the number of names.
 pub const CATALOGUE_NAME_BYTES: u64 = 512;
-/// The catalogue treats a keyspace as small if all other keyspaces together have at least this many times as many keys.
-/// Listing a larger keyspace with a store scan reads at most nine times its size.
+/// A keyspace counts as small if all other keyspaces together have at least this many times its number of keys. The
+/// catalogue indexes all key names of a small keyspace. A larger keyspace is listed by scanning the whole store, which
+/// reads at most nine times the keyspace's size.
 pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
-/// A keyspace's sample is taken again when it shrinks below the sample size limit divided by this number. At that size,
-/// 128 names, the estimation error is 10 %.
+/// The catalogue resamples a keyspace when its sample of key names shrinks below the sample size limit divided by this
+/// number. That threshold is 128 names, at which the estimated key count has an error of 10%.
 pub const CATALOGUE_THIN_SAMPLE_PART: u32 = 16;
 /// The maximum number of stale token ranges that a catalogue tracks and lists in its header. Beyond that, neighbouring
 /// ranges are merged.
 pub const CATALOGUE_STALE_RANGES_MAX: usize = 256;
-/// The maximum number of token ranges that one change of the store marks stale in the catalogue. A bulk import adds the
-/// keys of only a few virtual nodes at a time.
+/// The maximum number of token ranges that one change of the store marks as out of date in the catalogue (the index of
+/// key names). A small number is enough, because a bulk import adds the keys of only a few virtual nodes at a time.
 pub const CATALOGUE_CHANGE_RANGES_MAX: usize = 32;
-/// The longest pause of the catalogue's background work after a failure or a scan, counted in background steps (about a
-/// minute).
+/// The longest pause in the background work of the catalogue (the index of key names) after a failure or a scan. It is
+/// counted in background steps; this many take about a minute.
 pub const CATALOGUE_REST_STEPS_MAX: u32 = 600;
-/// The number of background steps (about a second) after which a catalogue rewrites a removed seal, its up-to-date
-/// marker. A crash while the seal is missing causes a rebuild of the catalogue.
+/// How long the catalogue (the index of key names) waits before it rewrites its seal, the on-disk marker that it is up
+/// to date. The wait is counted in background steps; this many take about a second. A crash while the seal is missing
+/// causes a rebuild of the catalogue.
 pub const CATALOGUE_UNSEALED_STEPS_MAX: u32 = 10;
-/// The most named values in a catalogue.
+/// The maximum number of small named values that a shard can save in its catalogue database.
 pub const CATALOGUE_VALUES_MAX: usize = 16;
 /// The size limit of all named values of a catalogue together, in bytes. The values stay in memory.
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 5 << 20;
 /// The number of memtable entries that the executor samples in one step for the keyspace counts. A step takes a few
 /// hundred microseconds.
 pub const RECENT_KEYS_STEP: usize = 2048;
-/// The maximum number of memtable keys per keyspace that are compared with the catalogue; `RECENT_KEYS_MAX` limits the
-/// total. Each comparison takes a few microseconds.
+/// The maximum number of memtable keys per keyspace that are looked up in the catalogue (the index of key names) to
+/// include recent writes in the key counts. `RECENT_KEYS_MAX` limits the total over all keyspaces. Each lookup takes a
+/// few microseconds.
 pub const RECENT_KEYSPACE_KEYS_MAX: usize = 4096;
 pub const RECENT_KEYS_MAX: usize = 2 * RECENT_KEYSPACE_KEYS_MAX;
 
@@ -220,8 +229,8 @@ pub struct RunLimits {
     pub piece_bytes: u64,
     /// The number of runs of similar size that triggers a merge.
     pub runs_merged: usize,
-    /// The size of one block (*stretch*) of a run's summary, in bytes. A key lookup in a run without a sparse index
-    /// (fences) reads one such block.
+    /// The size, in bytes, of one block of the summary (full key index) of a run file. Such a block is called a
+    /// *stretch*. If a run has no sparse index, a key lookup in it reads one block.
     pub stretch_bytes: usize,
 }
 

@@ -37,7 +37,7 @@ use crate::limits::{
     DEVICE_BUFFER_KEPT_BYTES_MAX, DEVICE_READ_BYTES_IN_FLIGHT_MAX, DEVICE_READS_IN_FLIGHT_MAX, DEVICE_READS_QUEUED_MAX,
 };
 
-/// Keeps a file open.
+/// An owned handle that keeps a file open while it is being read.
 type FileHandle = Box<dyn AsFd + Send>;
 
 /// Asynchronous reader of file pages for one executor. `T` is the caller's tag for a read.
@@ -67,7 +67,7 @@ struct QueuedRead<T> {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct QueueFull<T>(pub(crate) T);
 
-/// Wakes one task when [`DeviceReader::completed`] has work.
+/// A signal that wakes one task when disk reads have finished and can be collected with [`DeviceReader::completed`].
 #[derive(Clone, Debug)]
 pub(crate) struct Completions {
     announce: Sender<()>,
@@ -147,7 +147,7 @@ impl<T> DeviceReader<T> {
         Ok(())
     }
 
-    /// Reads that are queued or in flight.
+    /// Returns the number of disk reads that are queued or in flight.
     pub(crate) fn unfinished(&self) -> usize {
         self.queued.len() + self.in_flight.len()
     }

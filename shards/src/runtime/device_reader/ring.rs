@@ -1,8 +1,9 @@
 //! Disk reads through an io_uring that belongs to the executor's event loop.
 //!
-//! The kernel starts a read inside the submitting system call, and passes it to a worker thread if it expects to block
-//! on a lock or on a full or throttled device. It does not predict every wait, such as loading an extent map that is
-//! not in memory. So after a slow submission, all reads are delegated to the worker threads for a while.
+//! The kernel normally starts a read inside the submitting system call. If it expects to block on a lock, or on a full
+//! or throttled device, it passes the read to a kernel worker thread instead. Some waits are not predicted and block
+//! the executor, such as loading an extent map that is not in memory. After a submission has been slow, this module
+//! therefore sends all reads to the worker threads for a while.
 
 use core::cell::{Cell, RefCell};
 use std::io;

@@ -64,7 +64,8 @@ impl Transfer {
         Transfer { read, file, offset, bytes_wanted, bytes_read: 0, retries: 0, buffer }
     }
 
-    /// The file, the offset in it, and the part of the buffer that remain to be read.
+    /// Returns what is needed to continue the read: the file, the file offset of the next byte, and the unfilled part
+    /// of the buffer.
     pub(in crate::runtime) fn missing(&mut self) -> (BorrowedFd<'_>, u64, &mut [u8]) {
         let target = &mut self.buffer.bytes_mut()[self.bytes_read..self.bytes_wanted];
         (self.file.as_fd(), self.offset + self.bytes_read as u64, target)

@@ -1,8 +1,8 @@
-//! The interface to object storage, and an adapter that presents objects as files that can be read at any offset or
-//! written once.
+//! The interface to object storage, and an adapter that presents objects as files. Such a file can be read at any
+//! offset, or written once.
 //!
-//! A run (sorted file) is written from its second page to its end, and its first page is written last. An upload
-//! therefore keeps its first part in memory until the end, in addition to the part that is being filled.
+//! The writer of a run (sorted file) skips the file's first page and fills it in last. A multipart upload therefore
+//! keeps two parts in memory: the first part, until the file is finished, and the part that is being filled.
 
 use crate::disk::RawFile;
 use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
@@ -67,7 +67,8 @@ enum Mode {
 #[derive(Default)]
 struct Parts {
     first: Vec<u8>,
-    /// The buffer of the upload part with the index `last_index`; unused while that index is 0.
+    /// The buffer of the multipart upload's current part, whose index is `last_index`. It is unused during part 0,
+    /// which is buffered in `first`.
     last: Vec<u8>,
     last_index: usize,
     upload: Option<Box<dyn MultipartUpload>>,

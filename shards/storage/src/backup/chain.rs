@@ -60,8 +60,9 @@ impl Chain {
         self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Returns the reason why a new incremental backup should not build on this chain, or `None` if it can. If the
-    /// chain has many files, only a sample is verified, which `seed` selects.
+    /// Checks whether a new incremental backup can build on this chain of backups. Returns the reason if it should not,
+    /// and `None` if it can. In a chain with many files, only a sample of the files is verified; `seed` selects the
+    /// sample.
     ///
     /// # Errors
     /// The backup directory or bucket cannot currently be read.

@@ -35,12 +35,14 @@ impl ShardSnapshot {
     }
 }
 
-/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. It copies every record that
-/// the `parents` backups lack and whose routed key begins with `prefix`.
+/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. A record is copied if the
+/// earlier backups in `parents` lack it and its routed key (the key prefixed with its keyspace) begins with `prefix`.
 ///
-/// `part` holds the metadata known in advance. A record is omitted if a newer version may have been lost in one of the
-/// wounds (ranges with lost data) of `part`. A key that `parents` contain and whose tombstone the shard has purged is
-/// recorded as removed.
+/// `part` holds the shard's manifest entry as far as it is known in advance, including the ranges in which the shard
+/// has lost data. A record is omitted if a newer version of it may have been lost in such a range.
+///
+/// If `parents` contain a key that the shard has since deleted and whose tombstone it has purged, the backup records
+/// the key as removed.
 pub fn copy_shard(
     snapshot: &ShardSnapshot,
     part: ShardPart,
@@ -133,8 +135,8 @@ struct Known<D: RunDisk> {
 }
 
 impl<D: RunDisk> Known<D> {
-    /// Returns the next key that the parent backups contain but the shard lacks, among those that sort before `key`,
-    /// the shard's next key. Such a key was deleted, and its tombstone purged.
+    /// Returns the next key that the parent backups contain but the shard does not. Such a key was deleted, and its
+    /// tombstone was purged. Only keys that sort before `key`, the shard's next key, are considered.
     fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;

@@ -50,8 +50,8 @@ pub struct BackupCoverage {
     /// For each virtual node, the index of its owner in `members`. The owners and their racks determine the replicas.
     pub owners: Vec<u16>,
     pub keyspaces: Vec<CoverKeyspace>,
-    /// True if the backup includes the objects that repair has imported in bulk. Backups made by version 0.1.0 lack
-    /// them.
+    /// True if the backup includes the objects that the node received from other replicas in bulk transfers during
+    /// repair. Backups made by version 0.1.0 lack these objects.
     #[serde(default)]
     pub has_filled_keys: bool,
     /// True if the backup is in progress or was interrupted, and thus contains only the files finished so far.
@@ -88,9 +88,9 @@ pub struct CoverKeyspace {
     pub ttl_max_millis: Option<u64>,
 }
 
-/// The name of the pseudo-keyspace whose policy field holds the [`Coverage`] (the topology at backup time) as JSON. No
-/// real keyspace has this name. This workaround is needed because the earliest readers of manifest version 3 reject
-/// unknown fields.
+/// The name of a fake keyspace entry in the manifest; no real keyspace has this name. The entry's policy field holds
+/// the [`Coverage`] (the topology at backup time) as JSON. A field of its own is not possible, because the earliest
+/// readers of manifest version 3 reject unknown fields.
 const COVER: &str = "";
 
 /// A keyspace and its conflict policy.
@@ -106,13 +106,15 @@ pub struct KeyspaceRule {
 #[serde(deny_unknown_fields)]
 pub struct ShardPart {
     pub shard: u16,
-    /// The shard's lineage: a random ID of its log history. LSNs are comparable only within one lineage.
+    /// A random ID that identifies the history of the shard's write-ahead log. Log sequence numbers (LSNs) are
+    /// comparable only if they have the same lineage ID.
     pub lineage: u64,
     /// The last LSN that the backup and its parents cover.
     pub upto: u64,
     /// The LSN after which this backup begins: 0 for a full backup, the parent's `upto` for an incremental one.
     pub after: u64,
-    /// The largest hybrid logical clock bound among the records up to `upto`.
+    /// An upper bound on the timestamps that the shard's hybrid logical clock had issued. The shard writes such bounds
+    /// to its log, and this is the largest one up to the sequence number `upto`.
     pub hlc_bound: u64,
     /// The shard's run files, in ring order.
     pub runs: Vec<RunFile>,
@@ -177,7 +179,8 @@ impl BackupManifest {
         self.shards.iter().flat_map(of_shard).collect()
     }
 
-    /// True if the backup was interrupted. Such a backup serves only as the parent of the next one.
+    /// True if the backup was interrupted. Its only use is as the parent of the next backup, which then copies just the
+    /// missing records.
     pub fn is_unfinished(&self) -> bool {
         self.cover.as_ref().is_some_and(|cover| cover.is_unfinished)
     }

@@ -23,7 +23,8 @@ pub struct Partial {
     id: String,
     directory: String,
     disk: BackupDisk,
-    /// The manifest of the files that are finished, if the backup can be resumed.
+    /// A draft manifest that lists the backup files finished so far. `None` if the backup cannot be resumed after an
+    /// interruption.
     draft: Mutex<Option<BackupManifest>>,
 }
 
@@ -53,8 +54,8 @@ impl Partial {
         }
     }
 
-    /// Makes an interrupted backup to a bucket resumable by the next backup. `manifest` must list all shards, with no
-    /// files yet.
+    /// Prepares this backup so that, if it is interrupted, the next backup can reuse its finished files. This applies
+    /// only to backups in a bucket. `manifest` must list all shards, with no files yet.
     pub fn make_resumable(&self, manifest: &BackupManifest) {
         let mut draft = manifest.clone();
         if let (Medium::Bucket(_), Some(cover)) = (self.repository.medium(), &mut draft.cover) {

@@ -18,13 +18,13 @@ use std::fs::{self, File};
 use std::io::Write;
 
 /// Restores a backup chain into the shards of `directory`, which must be new and have the backup's shard count. Returns
-/// the data lost to damage in the backup.
+/// a description of the data that was lost because the backup is damaged.
 ///
-/// LSNs continue from the end of the backup, under a unique `lineage` (ID of the log history). `progress` receives the
-/// number of bytes copied since its last call.
+/// Each shard's log sequence numbers continue from the end of the backup. `lineage` is a unique ID for this new log
+/// history. `progress` receives the number of bytes copied since its last call.
 ///
-/// Writes made after the backup must come from the other replicas: each shard records that it lacks them, along with
-/// any damaged ranges.
+/// Writes made after the backup must come from the other replicas. Each shard therefore records that it lacks those
+/// writes, and which of its ranges are damaged.
 pub fn place(
     chain: &Chain,
     directory: &NodeDir,
@@ -84,8 +84,8 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// Assigns an area (token range and position in the store) to each run file of one backup. All files get the same
-/// `position`, and their token ranges partition the ring.
+/// Assigns an `Area`, which consists of a token range and an age rank in the store, to each run file of one backup. All
+/// files get the same age rank, `position`. Their token ranges cover the ring without overlap.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));

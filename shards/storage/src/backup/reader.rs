@@ -27,7 +27,8 @@ pub struct ChainReader {
     /// The path of each run, indexed by run number.
     files: Vec<PathBuf>,
     vnode_bits: u8,
-    /// For each shard: its losses at the time of the newest backup, and the damage found in the chain.
+    /// The ranges with lost data, for each shard. They include what the shard had already lost when the newest backup
+    /// was made, and the damage found in the backup files.
     wounds: Vec<Wounds>,
     losses: Losses,
 }
@@ -40,7 +41,8 @@ pub struct Losses {
     pub wounds: Wounds,
     /// The number of records known to be lost. Lost ranges whose record count is unknown are not included.
     pub records: u64,
-    /// The number of keys omitted because their readable record may be older than a lost one.
+    /// The number of keys that were skipped although they have a readable record, because a newer record of the key may
+    /// be in a damaged part of the backup.
     pub withheld: u64,
 }
 

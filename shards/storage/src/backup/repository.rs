@@ -216,8 +216,8 @@ impl Repository {
         Ok((manifest, wrapped))
     }
 
-    /// Finds the newest backup of `node` that was made for `keyspace`, where `None` means all keyspaces. A backup with
-    /// an unreadable manifest counts as a match.
+    /// Finds the newest backup of `node` that was made for `keyspace`. A `keyspace` of `None` selects backups of all
+    /// keyspaces. If a backup's manifest is unreadable, its keyspace is unknown and it counts as a match.
     pub fn newest(&self, node: &str, keyspace: Option<&str>) -> Result<Option<Listed>, BackupError> {
         for id in self.directories_of(node)?.iter().rev().filter(|name| !name.ends_with(PARTIAL)) {
             let may_fit = |listed: &Listed| {

@@ -14,18 +14,20 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-/// The first byte of an engine key, which identifies the kind of entry.
+/// The first byte of the database keys under which the catalogue (the index of key names) stores its header. The first
+/// byte of each key identifies the kind of entry.
 const HEADER: u8 = 0;
 const VALUE: u8 = 1;
-/// The size of one piece of a document. Sixteen pieces (one sled leaf) stay below the size at which sled uses a
-/// separate file.
+/// The size, in bytes, of the pieces into which the catalogue splits its header and named values for storage. A sled
+/// leaf holds sixteen pieces, and thus stays below the size at which sled would move it to a separate file.
 const PIECE_BYTES: usize = 2048;
 pub(super) const VERSION: u32 = 1;
 
 /// Small values that a shard keeps across restarts. Losing them is harmless.
 pub type NamedValues = BTreeMap<String, Bytes>;
 
-/// Records which state of the store the catalogue's key names describe.
+/// The header of the catalogue (the index of key names). It records which state of the sorted store the catalogue
+/// reflects.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CatalogueHeader {
     pub(super) version: u32,
@@ -33,13 +35,15 @@ pub(super) struct CatalogueHeader {
     /// The LSN of the sorted store's last record when the header was written.
     pub(super) upto: Lsn,
     pub(super) names: u64,
-    /// The wrapping sum of the checksums of all names.
+    /// The wrapping sum of the checksums of all key names in the catalogue.
     pub(super) checksum: u64,
     pub(super) stale: TokenRanges,
-    /// The token at which the store scan that enlarges the samples continues; `None` if no such scan is running.
+    /// The token at which a background scan of the store resumes; `None` if no scan is running. The scan adds missing
+    /// key names to the catalogue after a keyspace's sampling rate was raised.
     pub(super) entering_from: Option<u128>,
-    /// The keyspaces for which the catalogue keeps only a sample of the key names, each with its sampling `level` and
-    /// `counted_level`.
+    /// The keyspaces for which the catalogue keeps only a sample of the key names. Each tuple holds the keyspace's
+    /// name, its target sampling level, and the lowest level whose sample is complete. At level L, one key in 2^L is
+    /// kept.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
 }
 

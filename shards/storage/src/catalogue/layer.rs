@@ -13,8 +13,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 impl CataloguedStore {
-    /// Starts a store task that changes keys in `ranges` outside a checkpoint, after marking those ranges stale in the
-    /// catalogue.
+    /// Starts a task that changes the sorted store's keys in `ranges` by some means other than a checkpoint. First
+    /// marks those ranges as out of date in the catalogue (the index of key names).
     fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
         if is_planted(Planted::FillBypassesCatalogue) {
             return begin(&mut *self.store);

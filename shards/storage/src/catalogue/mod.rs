@@ -5,19 +5,23 @@
 //! keeps all names of each small keyspace and a sample of each large one (`sampling`). It can therefore list the small
 //! keyspaces, and count the keys of all.
 //!
+//! A checkpoint writes the store first, and then inserts its key names into the catalogue. Any other change of the
+//! store marks its token range as *stale*, and background work later reads that range from the store again:
+//!
 //! ```text
 //! checkpoint ─────────► the store, then the names ──► header, sync
 //! any other change ───► seal removed, range stale ──► the store ──► step: the range is read again ──► header, sync, seal
 //! ```
 //! The catalogue is derived from the store, and its engine can fail or revert to an earlier state at any time. It is
-//! brought up to date in *steps*, short units of background work. Invariants:
-//! 1. Outside the *stale* ranges, the catalogue has each sampled key of the store as of the last checkpoint, unless the
+//! brought up to date in *steps*, short units of background work. The *seal* is a number that marks the catalogue as up
+//! to date; it is stored outside the engine and repeated in the catalogue's header. Invariants:
+//! 1. Outside the stale ranges, the catalogue has each sampled key of the store as of the last checkpoint, unless the
 //!    key is eligible for purging. A listing of a stale range scans the store.
 //! 2. The header holds the LSN of the store's last record, and the count and checksum of the names. If they do not
 //!    match at startup, the whole ring is marked stale. This detects an engine that has lost all or part of a
 //!    checkpoint.
 //! 3. A change that bypasses the log does not advance that LSN, so (2) would miss it. Such a change first removes the
-//!    *seal*, a number that is stored outside the engine and repeated in the header. Each new seal has a higher number.
+//!    seal. Each new seal has a higher number.
 //! 4. No step runs during a change of the store, because it could overwrite the newer state with the older one.
 //!
 //! After any error or panic of the engine, its files are erased and a new catalogue is built step by step.
@@ -68,15 +72,16 @@ use writer::CatalogueWriter;
 /// thread.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
-    /// The catalogue. Each store change in progress holds a clone of this `Arc`, which suspends the catalogue's
-    /// background steps.
+    /// The catalogue (the index of key names). Each change of the store holds a clone of this `Arc` while it runs. The
+    /// catalogue does no background work as long as such a clone exists.
     catalogue: Arc<Catalogue>,
 }
 
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
-    /// The snapshot that key listings read. It is separate from the writer, so that listings do not wait for a
-    /// checkpoint. While a checkpoint is only partly inserted, listings take its keys from the frozen memtable.
+    /// The snapshot of the catalogue that key listings read. It has its own lock, so that listings do not wait while
+    /// the writer inserts the keys of a checkpoint. Until all those keys are inserted, listings take them from the
+    /// frozen memtable.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
@@ -94,8 +99,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl CataloguedStore {
-    /// Opens the catalogue of `store` and verifies all its names. Never fails: a catalogue that cannot be opened is
-    /// built later.
+    /// Opens the catalogue (the index of key names) of `store`, and verifies all its entries. This never fails: a
+    /// catalogue that cannot be opened is rebuilt later.
     pub fn open(
         store: Box<dyn SortedStore>,
         home: Box<dyn CatalogueHome>,
@@ -140,17 +145,20 @@ impl CataloguedStore {
         })
     }
 
-    /// The named values saved in the catalogue. After a restart a value may be missing or outdated.
+    /// Returns the small named values that the shard has saved in its catalogue database. After a restart a value may
+    /// be missing or outdated.
     pub fn values(&self) -> NamedValues {
         lock(&self.catalogue.writer).values().clone()
     }
 
-    /// Stores a named value, as durably as the catalogue's engine allows. An empty value removes the entry.
+    /// Saves a small value under `name` in the shard's catalogue database, as durably as that database allows. An empty
+    /// value removes the entry.
     pub fn keep_value(&self, name: &str, value: Bytes) {
         self.catalogue.write(|writer| writer.keep_value(name, value));
     }
 
-    /// Marks `ranges` stale after a data loss, because the catalogue might differ from the store there.
+    /// Marks `ranges` as out of date in the catalogue (the index of key names). Called after a data loss, when the
+    /// catalogue might differ from the store in those ranges.
     pub(crate) fn doubt(&self, ranges: &[(u128, u128)]) {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
@@ -159,8 +167,9 @@ impl CataloguedStore {
         }
     }
 
-    /// Marks `ranges` stale and removes the seal (the marker of an up-to-date catalogue). Must be called before any
-    /// change to keys in these ranges, other than a checkpoint.
+    /// Marks `ranges` as out of date in the catalogue (the index of key names), and removes the seal, the on-disk
+    /// marker that the catalogue is up to date. Must be called before anything other than a checkpoint changes keys in
+    /// these ranges.
     ///
     /// # Errors
     /// The seal cannot be removed. The caller must then not make the change.

@@ -10,11 +10,13 @@ use std::io;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The first byte of every engine key that stores a key name.
+/// The first byte of each database key under which the catalogue stores the name of a user's key.
 const NAME: u8 = 2;
-/// The size of the engine key for a name: the most that sled stores inline, without an allocation.
+/// The size, in bytes, of the database key under which the catalogue stores a key name. It is the largest size that
+/// sled stores inline, without an allocation.
 const KEY_BYTES: usize = 22;
-/// Size of the key's prefix: [`NAME`], the hash of the keyspace, and the first bits of the token (its *bucket*).
+/// The size, in bytes, of the prefix of a database key in the catalogue. The prefix consists of the tag byte [`NAME`],
+/// a hash of the keyspace, and the first 16 bits of the token (the token's *bucket*).
 const BUCKET_BYTES: usize = 7;
 
 /// Extracts the keyspace name from a routed key, which begins with the name's length as a `u16`, followed by the name.
@@ -44,7 +46,7 @@ impl KeyName {
         (1..=horizon).contains(&self.purge_at)
     }
 
-    /// The contribution of this name to the checksum of all names.
+    /// Returns this key name's contribution to the checksum over all key names in the catalogue.
     pub(super) fn checksum(&self) -> u64 {
         xxh3_64(&self.encode())
     }
@@ -78,8 +80,8 @@ pub(super) struct NamePage {
 }
 
 impl NamePage {
-    /// Sorts the names, and truncates the page after the token at which it reaches one of the `limits`. Returns the
-    /// total size of the kept names, in bytes.
+    /// Sorts the page's key names, and truncates the page once it reaches one of the `limits`. Names with the same
+    /// token are kept or dropped together. Returns the total size of the kept names, in bytes.
     fn cut(&mut self, limits: PageLimits) -> usize {
         self.names.sort_unstable();
         let (mut count, mut bytes) = (0, 0);
@@ -175,8 +177,8 @@ impl NameTable {
         key
     }
 
-    /// Builds an engine key from the prefix for `keyspace` and the bucket of `token`, with all remaining bytes set to
-    /// `fill`.
+    /// Builds a database key that begins with the prefix for `keyspace` and the first 16 bits of `token`. All remaining
+    /// bytes are set to `fill`.
     fn in_bucket(&self, keyspace: &[u8], token: u128, fill: u8) -> [u8; KEY_BYTES] {
         let mut key = [fill; KEY_BYTES];
         key[0] = NAME;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// A sample of the memtable's keys, filled by [`crate::ShardStore::sample_recent`].
 #[derive(Debug, Default)]
 pub struct RecentKeys {
-    /// The LSN of the last record before the sampled memtable.
+    /// The LSN of the last log record that was written before the first entry of the sampled memtable.
     pub(super) after: Lsn,
     /// The number of memtable entries visited so far.
     visited: usize,
@@ -32,7 +32,8 @@ struct RecentSample {
     names: Vec<(KeyName, bool)>,
 }
 
-/// For each keyspace: how the memtable changes its counts, and the sampling level of that estimate.
+/// For each keyspace, an estimate of how the writes in the memtable change its key counts. The `u8` is the estimate's
+/// sampling level: level L samples one key in 2^L.
 pub(super) type RecentChanges = BTreeMap<Vec<u8>, (Tally, u8)>;
 
 impl KeyName {
@@ -53,7 +54,8 @@ impl RecentKeys {
     }
 
     /// Adds the next batch of memtable entries to the sample, and returns true once all have been visited. `after` is
-    /// the LSN preceding the memtable; if it has changed, sampling starts over.
+    /// the LSN of the last record before this memtable. A new value of `after` means a new memtable, so sampling starts
+    /// over.
     pub(crate) fn visit(&mut self, table: &Memtable, after: Lsn) -> bool {
         if self.after != after {
             *self = RecentKeys { after, ..RecentKeys::default() };

@@ -17,16 +17,17 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// The number of the catalogue's seal (the marker that it is up to date). This field and the next five mirror the
-    /// [`CatalogueHeader`].
+    /// The number of the catalogue's seal, the on-disk marker that the catalogue is up to date. This field and the next
+    /// five are in-memory copies of fields in the [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
     checksum: u64,
     pub(super) stale: TokenRanges,
     entering_from: Option<u128>,
-    /// The token at which the refresh of stale ranges continues. Stale ranges before it could not be read, and are
-    /// retried after a pause. `None` means that this applies to all stale ranges.
+    /// The token at which the catalogue continues to reread its out-of-date (stale) ranges from the store. Stale ranges
+    /// before this token could not be read, and are retried after a pause. `None` means that all stale ranges are
+    /// waiting for such a retry.
     stale_from: Option<u128>,
     /// The number of background steps to wait before starting another scan of the store.
     rest_steps: u32,
@@ -41,7 +42,8 @@ struct StoredNames {
 }
 
 impl OpenCatalogue {
-    /// Creates a catalogue in an empty engine, with the whole ring stale.
+    /// Creates a catalogue (an index of key names) in an empty database. All token ranges are marked as out of date, so
+    /// that background work fills them from the store.
     pub(super) fn new(table: NameTable, limits: CatalogueLimits, upto: Lsn) -> OpenCatalogue {
         let mut stale = TokenRanges::default();
         stale.add(WHOLE_RING);
@@ -94,12 +96,14 @@ impl OpenCatalogue {
         self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.0));
     }
 
-    /// Marks the ranges of a checkpoint stale instead of inserting its keys. Later steps refresh them.
+    /// Marks the token ranges of a checkpointed memtable as out of date in the catalogue, instead of inserting its
+    /// keys. Background work later reads those ranges from the store.
     pub(super) fn skip(&mut self, table: &FrozenMemtable) {
         ranges_of(table).into_iter().for_each(|range| self.make_stale(range));
     }
 
-    /// Inserts the sampled keys of a checkpoint.
+    /// Inserts the keys of a checkpointed memtable into the catalogue, skipping those that are not in their keyspace's
+    /// sample.
     pub(super) fn enter(&mut self, table: &FrozenMemtable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
         self.samples
@@ -121,8 +125,9 @@ impl OpenCatalogue {
         Ok(())
     }
 
-    /// Enforces the catalogue's space limit. Names that drop out of a sample are normally deleted by later background
-    /// steps; this deletes them only if checkpoints insert names faster than those steps delete them.
+    /// Keeps the catalogue (the index of key names) within its space limit by shrinking the samples of keyspaces.
+    /// Background work normally deletes the names that drop out of a sample. This function deletes them itself only if
+    /// checkpoints insert names faster than the background work deletes them.
     fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
         self.samples.thin(&BTreeMap::new());
         while self.samples.is_overfull() {
@@ -148,8 +153,8 @@ impl OpenCatalogue {
         self.checksum = self.checksum.wrapping_add(name.checksum().wrapping_mul(times.cast_unsigned()));
     }
 
-    /// Schedules the deletion of purged names after the purge horizon has advanced: the store drops older tombstones
-    /// without notifying the catalogue.
+    /// Schedules the removal of purged keys from the catalogue (the index of key names). Call it when the cutoff time
+    /// for purging tombstones has advanced, because the store drops older tombstones without notifying the catalogue.
     pub(super) fn begin_purge(&mut self) {
         for sample in self.samples.keyspaces.values_mut() {
             let sums = sample.tally.sample(0);
@@ -201,8 +206,8 @@ impl OpenCatalogue {
         self.put_header()
     }
 
-    /// Updates the catalogue from the sorted store for a prefix of the token range `first..=last`. Returns the last
-    /// token of that prefix, and false if some of its keys could not be read.
+    /// Updates the catalogue from the sorted store, for as much of the token range `first..=last` as one step covers,
+    /// starting at `first`. Returns the last token covered, and a flag that is false if some keys could not be read.
     fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
         let stored = self.scan(store, first, last, horizon);
         if !stored.is_whole {

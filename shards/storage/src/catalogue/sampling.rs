@@ -1,12 +1,13 @@
-//! Decides which key names of each keyspace the catalogue keeps.
+//! Decides which key names of each keyspace the catalogue (the index of key names) keeps.
 //!
 //! A token is a hash, so its low bits select a uniform sample. The *rank* of a key is the number of trailing zeros of
-//! its token. A keyspace at *level* L keeps the keys of rank L or more, that is, one in 2^L. Level 0 keeps all keys.
+//! its token. For a keyspace at *level* L, the catalogue keeps the keys of rank L or more, that is, one in 2^L. Level 0
+//! keeps all keys.
 //!
-//! All keys of a keyspace are kept while it is tiny, or small relative to the others, and while there is space. A
-//! keyspace that makes up much of the store gains little from the catalogue, and each of its puts would pay for it.
-//! Such a keyspace keeps a sample of bounded size, so loading n keys inserts O(log n) samples. Raising a level is free;
-//! lowering it requires a scan of the store.
+//! While there is space, the catalogue keeps all keys of a keyspace that is tiny, or small relative to the others. A
+//! keyspace that makes up much of the store gains little from a full index, which would add work to each of its puts.
+//! For such a keyspace the catalogue keeps a sample of bounded size, so loading n keys inserts only O(log n) times that
+//! size. Raising a level is free; lowering it requires a scan of the store.
 
 use super::names::KeyName;
 use super::tally::{NameSums, Tally};
@@ -24,8 +25,8 @@ pub(super) fn rank_of(token: u128) -> u8 {
 pub(super) struct KeyspaceSample {
     /// The sampling level: the catalogue keeps keys whose token has at least this many trailing zeros, one in 2^level.
     pub(super) level: u8,
-    /// The lowest sampling level for which the catalogue has all keys of the sample. After `level` is lowered, this
-    /// stays higher until a store scan has inserted the missing keys.
+    /// The lowest sampling level whose sample is complete in the catalogue; level L samples one key in 2^L. When the
+    /// target `level` is lowered, this field stays higher until a scan of the store has inserted the missing keys.
     pub(super) counted_level: u8,
     pub(super) tally: Tally,
     /// The token at which the deletion of obsolete key names (purged, or no longer in the sample) continues. `None`
@@ -66,8 +67,9 @@ impl Samples {
         }
     }
 
-    /// Raises the sampling level of each keyspace that has outgrown its share of the catalogue. `coming` holds the
-    /// number of keys about to be written to each keyspace, which is a lower bound on its size.
+    /// Shrinks the sample of each keyspace that has outgrown its share of the catalogue, by raising its sampling level.
+    /// `coming` holds the number of keys about to be written to each keyspace, which serves as a lower bound on the
+    /// keyspace's key count.
     pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
@@ -97,8 +99,9 @@ impl Samples {
         }
     }
 
-    /// Lowers the sampling level of each keyspace that has become small, or whose sample is too small for an estimate.
-    /// Returns true if any level was lowered, in which case the store must be scanned for the missing keys.
+    /// Enlarges the sample of each keyspace that has become small, or whose sample is too small for an estimate, by
+    /// lowering its sampling level. Returns true if any sample was enlarged. The store must then be scanned for the
+    /// keys that the sample lacks.
     pub(super) fn widen(&mut self) -> bool {
         let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
         let limits = self.limits;
@@ -118,12 +121,13 @@ impl Samples {
         is_widened
     }
 
-    /// Records that the scan after [`Samples::widen`] has finished.
+    /// Marks all samples as complete. Call it when the store scan that [`Samples::widen`] asked for has inserted the
+    /// missing keys.
     pub(super) fn widened(&mut self) {
         self.keyspaces.values_mut().for_each(|sample| sample.counted_level = sample.level);
     }
 
-    /// True if the names awaiting deletion push the engine well beyond its space limit.
+    /// True if the catalogue is well over its space limit and holds key names that are waiting to be deleted.
     pub(super) fn is_overfull(&self) -> bool {
         let space: i64 = self.keyspaces.values().map(|sample| sample.tally.sample(0).space).sum();
         self.limits.space() < space - space / 8 && self.keyspaces.values().any(|sample| sample.untidy_from.is_some())

@@ -34,12 +34,13 @@ impl NameSums {
     }
 }
 
-/// The key and byte totals of one keyspace, by sampling rank. They may be negative, because a tally can describe a
-/// change.
+/// The key and byte totals of one keyspace, grouped by rank (the number of trailing zeros of a key's token). Totals can
+/// be negative, because a tally can also describe a difference.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     ranks: Vec<NameSums>,
-    /// The number of keys that expire after `now`, by expiry time and sampling rank.
+    /// Counts of the keys that expire after `now`. The map's key is the expiry time and the rank (the number of
+    /// trailing zeros of the key's token).
     expiries: BTreeMap<(u64, u8), i64>,
     now: u64,
 }
@@ -77,7 +78,8 @@ impl Tally {
         }
     }
 
-    /// Returns the totals over the keys that are in the sample at sampling level `level`.
+    /// Returns the totals over the keys in the sample of `level`, that is, the keys whose tokens have at least `level`
+    /// trailing zeros.
     pub(super) fn sample(&self, level: u8) -> NameSums {
         self.ranks.iter().skip(level.into()).fold(NameSums::default(), |all, rank| all.plus(*rank, 1))
     }

@@ -34,11 +34,12 @@ pub(super) struct CatalogueWriter {
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
-    /// The names of the values that are not yet written to the engine.
+    /// The names of the catalogue's named values that have changed in memory and are not yet written to its database.
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
     horizon: u64,
-    /// True if the disk is full. The engine is then only read, because the log needs the space.
+    /// True if the disk is full. The catalogue then does not write to its database, because the write-ahead log needs
+    /// the remaining space.
     is_full: bool,
 }
 
@@ -71,8 +72,8 @@ impl CatalogueWriter {
         writer
     }
 
-    /// Opens the existing engine. The seal (the marker of an up-to-date catalogue) is removed first, so that if the
-    /// engine's files crash the process, the next start does not open them again.
+    /// Opens the catalogue's existing database. It first removes the seal, the marker without which a database is not
+    /// reopened. If damaged files then crash the process, the next start does not open them again.
     fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
@@ -89,7 +90,7 @@ impl CatalogueWriter {
         Ok(())
     }
 
-    /// Opens an empty engine.
+    /// Creates a new, empty database for the catalogue.
     fn create(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         self.unseal()?;
         self.home.erase()?;
@@ -100,7 +101,7 @@ impl CatalogueWriter {
         Ok(())
     }
 
-    /// Discards the failed engine and frees its space.
+    /// Discards the catalogue's database after a failure, and frees its disk space.
     pub(super) fn lose(&mut self, error: &io::Error) {
         tracing::warn!(%error, "the key catalogue failed and is being rebuilt; until then, listing keys scans all keyspaces");
         self.failures += 1;
@@ -159,7 +160,8 @@ impl CatalogueWriter {
         self.unseal().map(drop)
     }
 
-    /// Inserts the keys of a checkpoint that the store has written.
+    /// Inserts the keys of a memtable into the catalogue (the index of key names), after a checkpoint has written that
+    /// memtable to the store.
     pub(super) fn enter(&mut self, table: &FrozenMemtable) {
         self.recent.clear();
         let (is_full, horizon) = (self.is_full, self.horizon);

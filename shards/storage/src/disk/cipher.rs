@@ -41,7 +41,8 @@ pub(super) enum Head {
     Foreign,
     Encrypted {
         cipher: Box<PageCipher>,
-        /// True if a copy of the header is damaged or not wrapped under the first cluster key.
+        /// True if a copy of the encryption header is damaged, or if its file keys are encrypted under a cluster key
+        /// other than the current (first) one.
         is_outdated: bool,
     },
 }

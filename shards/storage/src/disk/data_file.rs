@@ -137,8 +137,8 @@ impl<F: RawFile> DataFile<F> {
     /// Reads from `offset` until `buffer` holds at least `needed` bytes or the file ends, and returns the number of
     /// bytes read. For an encrypted file, the offset and the buffer must be page-aligned.
     ///
-    /// Direct I/O can refuse a read that starts at the end of the file, so such a read is issued only if `needed`
-    /// extends beyond the end.
+    /// Direct I/O can refuse a read that starts at the end of the file. Stopping after `needed` bytes avoids such a
+    /// read, unless the caller needs more bytes than the file has.
     pub fn read_pages(&self, buffer: &mut [u8], offset: u64, needed: usize) -> io::Result<usize> {
         let mut read = 0;
         while read < needed {

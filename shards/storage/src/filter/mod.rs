@@ -1,12 +1,15 @@
-//! An executor's view of a store's runs (sorted files): which runs might contain a key, and where to read it. A
-//! negative answer is certain, and saves a disk read.
+//! An executor's view of a store's runs (sorted files): which runs might contain a key, and where to read it. If no run
+//! matches, the key is certainly absent and no disk read is needed.
+//!
+//! A lookup visits the runs that cover the key's token (its *column*), newest first. For each run it tests the Bloom
+//! filter, and then finds the place to read in the sparse index (*fences*).
 //!
 //! ```text
 //! token ─► the runs of its column, the newest first ─► the filter of each ─► its fences
 //! ```
 //! Each run has an immutable Bloom filter, which is written together with the run and read in place ([`run_filter`]).
-//! The token is already a hash, so its bits are used directly. The combined false positive rate of all runs is 1 to 2
-//! %.
+//! The token is already a hash, so its bits are used directly. The combined false positive rate of all runs is between
+//! 1% and 2%.
 
 mod block;
 mod run_filter;
@@ -27,7 +30,8 @@ pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
     /// The run's sparse index (fences) and its file; `None` if only the store thread can read the run.
     pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
-    /// The virtual nodes of the run that belong to this shard; `None` if all of them do.
+    /// The virtual nodes whose keys in this run (sorted file) belong to this shard. `None` means that all keys in the
+    /// run belong to it.
     pub(crate) share: Option<Share>,
     pub(crate) directory_bytes: usize,
 }
@@ -82,7 +86,8 @@ impl KeyFilter {
         KeyFilter::of_filters(vec![builder.finish(0)])
     }
 
-    /// Builds a snapshot from whole-ring filters that have no run files. `filters` is ordered oldest first.
+    /// Builds a snapshot from Bloom filters alone, without any run files to read from. Each filter covers the whole
+    /// ring, and `filters` is ordered oldest first.
     pub(crate) fn of_filters(filters: Vec<RunFilter>) -> KeyFilter {
         let names: Vec<RunName> = (1..=filters.len() as u32).map(RunName::at).collect();
         let runs = filters.into_iter().map(|filter| RunView { filter, records: None, share: None, directory_bytes: 0 });
@@ -174,7 +179,8 @@ impl KeyFilter {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// The memory used by the runs' filters, fences and directories, in bytes.
+    /// Returns the memory used by the metadata of all runs (sorted files), in bytes: their Bloom filters, sparse
+    /// indexes (fences) and directories.
     pub fn bytes(&self) -> usize {
         self.0.bytes
     }
@@ -184,8 +190,8 @@ impl KeyFilter {
         self.0.keys
     }
 
-    /// Counts the virtual nodes, out of the ring's `2^vnode_bits`, that are not fully covered by Bloom filters: those
-    /// overlapping a ring slice for which some run has no filter.
+    /// Counts the virtual nodes that are not fully covered by Bloom filters; the ring has `2^vnode_bits` in total. A
+    /// virtual node is counted if some run (sorted file) has no filter for a slice of the ring that overlaps it.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
         let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {

@@ -51,7 +51,8 @@ type Bytes = AlignedVec<{ RunFilter::ALIGNMENT }>;
 type ContentRef<'a> = &'a ArchivedContent;
 
 self_cell!(
-    /// The bytes of a file, and the validated archive in them.
+    /// The bytes of a Bloom filter file, together with a validated, zero-copy view of the rkyv archive that they
+    /// contain.
     pub(crate) struct Checked {
         owner: Bytes,
         #[covariant]

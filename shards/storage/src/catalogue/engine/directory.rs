@@ -17,8 +17,8 @@ pub struct DirectoryHome {
     path: PathBuf,
     engine: Engine,
     cache_bytes: u64,
-    /// The lowest directory number for the next engine. Numbers are not reused, because the threads of a failed engine
-    /// may still write to its directory.
+    /// The lowest number that may be used in the name of the next storage engine directory. Numbers are not reused,
+    /// because the threads of a failed engine may still write to the old directory.
     next: u64,
 }
 
@@ -31,7 +31,8 @@ impl DirectoryHome {
         self.path.join(format!("{kind}-{number}"))
     }
 
-    /// The numbers of the existing `KIND-NUMBER` entries of one kind, ascending.
+    /// Lists the entries of the catalogue's directory that are named `kind`, a hyphen and a number. Returns their
+    /// numbers in ascending order.
     fn numbers(&self, kind: &str) -> io::Result<Vec<u64>> {
         let files = match fs::read_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

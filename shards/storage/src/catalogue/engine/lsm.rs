@@ -35,7 +35,8 @@ fn failed(error: lsm_tree::Error) -> io::Error {
 }
 
 impl LsmEngine {
-    /// Calls `change` with the next sequence number. `change` returns the sizes of the entry and of the memtable.
+    /// Performs one write by calling `change` with the next sequence number, and flushes the memtable if it has grown
+    /// too large. `change` returns the sizes of the written entry and of the memtable, in bytes.
     fn change(&self, change: impl FnOnce(SeqNo) -> (u64, u64)) -> io::Result<()> {
         let (_, bytes) = change(self.changes.fetch_add(1, Ordering::Relaxed) + 1);
         if self.memtable_bytes < bytes { self.sync() } else { Ok(()) }

@@ -28,8 +28,8 @@ impl MemoryHome {
         MemoryHome(Arc::new(Mutex::new(lock(&self.0).clone())))
     }
 
-    /// Simulates a crash by rolling back to the last sync, or to `syncs_lost` syncs before it. At most `changes_kept`
-    /// of the changes after that sync survive.
+    /// Simulates a crash. The last `syncs_lost` syncs are forgotten, and the content rolls back to the latest remaining
+    /// sync. Up to `changes_kept` of the changes made after that sync survive.
     pub fn roll_back(&self, syncs_lost: usize, changes_kept: usize) {
         let content = &mut *lock(&self.0);
         content.syncs.truncate(content.syncs.len().saturating_sub(syncs_lost));
