@@ -134,7 +134,8 @@ enum MergeSource {
     Pull(PulledBy),
     /// A read repair of the local copy. If the merge fails, the whole replica group is pulled.
     ReadRepair(Option<ReplicaGroup>),
-    /// The write-back (writing a read's result to the replicas) of a watch's get that this shard coordinates.
+    /// The object is the result of a read that this shard coordinates for a watch, and is being written back to the
+    /// replicas.
     WriteBack(Ticket),
 }
 
@@ -142,8 +143,8 @@ enum MergeSource {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PulledBy {
     pub(crate) ticket: Ticket,
-    /// True if the repair cursor says that the object was merged before. A merge that changes something counts as a
-    /// cursor miss.
+    /// True if incremental repair should already have delivered this object. If merging it still changes the store,
+    /// that is counted as a cursor miss in the statistics.
     pub(crate) is_covered: bool,
 }
 
@@ -331,8 +332,8 @@ impl Merge {
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
-    /// Queues a new Paxos round for a register that could not be merged. The pull that fetched it, if any, is notified
-    /// afterwards.
+    /// Queues a new Paxos round for a register whose received copy could not be merged. If a repair pull fetched that
+    /// copy, the pull is notified after the round.
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),

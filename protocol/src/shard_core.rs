@@ -1,6 +1,7 @@
-//! The pure core of a shard: passes each event to the operation that it belongs to.
+//! The protocol state machine of a shard, which does no I/O. It passes each event to the operation that the event
+//! belongs to.
 //!
-//! Each kind of operation has its own module. All share the `Context`.
+//! Each kind of operation has its own module. All of them share the `Context`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -192,8 +193,9 @@ impl ShardCore {
         &mut self.state
     }
 
-    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. It is at most a millisecond after
-    /// the earliest deadline. It is too early only if the operation that set the deadline has since ended.
+    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. This is at most a millisecond
+    /// after the earliest deadline of any operation. It can be earlier than necessary, but only if the operation that
+    /// set the deadline has since ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
@@ -260,8 +262,9 @@ impl ShardCore {
         self.state.repair.incomplete.count()
     }
 
-    /// True if this shard is ready for the next tombstone sweep. Among other conditions, it must hold no hints and no
-    /// keys of dropped keyspaces, and all operations started before the last view change must have ended.
+    /// True if this shard is ready for the next round of tombstone expiry (sweep). Among other conditions, it must hold
+    /// no hints and no keys of dropped keyspaces. All operations started before the last change of the cluster view
+    /// must also have ended.
     pub fn is_settled(&self) -> bool {
         let repair = &self.state.repair;
         let is_done = || !repair.begun_before.iter().any(|ticket| self.operations.has(*ticket));
@@ -289,7 +292,7 @@ impl ShardCore {
         self.state.repair.wounds.uncertain()
     }
 
-    /// True if the node may reuse the same actor ID after a restart.
+    /// True if the node may keep its actor ID, the writer's identity in the versions that it creates, after a restart.
     pub fn may_keep_actor(&self) -> bool {
         self.state.clock.may_keep_actor()
     }
@@ -323,7 +326,7 @@ impl ShardCore {
         usize::try_from(self.state.stats.in_flight).expect("as many as there are places")
     }
 
-    /// True if an operation still waits for the load or scan of this ticket.
+    /// True if the operation identified by `ticket` is still waiting for a load or scan from the store.
     pub fn awaits(&self, ticket: Ticket) -> bool {
         self.operations.has(ticket)
     }

@@ -1,6 +1,6 @@
-//! The counters of a shard's protocol core. The core's caller publishes them.
+//! The counters of a shard's protocol state machine. The code that drives the state machine publishes them.
 
-/// The counters of a shard's protocol core since startup, and a few gauges.
+/// The counters of a shard's protocol state machine since startup, and a few gauges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stats {
     pub gets: u64,
@@ -10,9 +10,9 @@ pub struct Stats {
     pub replies_done: u64,
     pub replies_refused: u64,
     pub replies_unknown: u64,
-    /// Requests that were refused, or ended as unknown, because of too few replicas.
+    /// Requests that were refused, or ended with an unknown outcome, because too few replicas were available.
     pub quorum_failures: u64,
-    /// Answers that arrived after their request had ended.
+    /// Answers from peers that arrived after their request had ended.
     pub late_answers: u64,
     /// Reads that asked further replicas because the first were slow.
     pub read_hedges: u64,
@@ -23,9 +23,10 @@ pub struct Stats {
     pub read_mismatches: u64,
     /// Changed keys reported to watching clients in replies to `CHANGES` requests.
     pub watch_notifications: u64,
-    /// Watch (`CHANGES`) requests that had no valid position to resume from, so that all their keys were loaded.
+    /// Watch (`CHANGES`) requests for which all watched keys were loaded from the store, because the request could not
+    /// resume from the shard's buffer of recent writes.
     pub watch_listings: u64,
-    /// `CHANGES` requests refused because the shard had its maximum of watches.
+    /// Watch (`CHANGES`) requests that were refused because the shard had reached its limit on watches.
     pub watches_refused: u64,
     /// Gets issued for watches. They are also counted in `gets`.
     pub watch_gets: u64,
@@ -56,7 +57,8 @@ pub struct Stats {
     pub epoch_refused: u64,
     /// Writes from peers that were refused because their timestamps are too far ahead of this node's clock.
     pub clock_refused: u64,
-    /// Replicas that had not acknowledged a write when it ended.
+    /// Missing write acknowledgements: for each write, the number of replicas that had not acknowledged it when it
+    /// ended.
     pub copies_missed: u64,
     /// Objects received from peers and merged into the local store.
     pub replicated_in: u64,
@@ -73,7 +75,8 @@ pub struct Stats {
     pub cursor_misses: u64,
     /// Keys that scans for repair have listed or read.
     pub repair_scanned_keys: u64,
-    /// The number of tombstone sweeps. A deleted object is purged by the third sweep after the delete.
+    /// The number of sweeps (rounds of tombstone expiry). A deleted object is purged by the third sweep after the
+    /// delete.
     pub sweeps: u64,
     /// Repair pulls that failed. Failed pulls are retried.
     pub pulls_failed: u64,
@@ -87,8 +90,8 @@ pub struct Stats {
     pub comparisons_missed: u64,
     /// Virtual nodes that were repaired after a loss of data.
     pub vnodes_healed: u64,
-    /// Virtual nodes that were repaired from a replica that also lacked data. A write that only those two replicas had
-    /// may be lost.
+    /// Virtual nodes that were repaired from a replica that had lost data too. A write that was stored on only these
+    /// two replicas may have been lost on both.
     pub heals_uncertain: u64,
     /// Hints stored for other nodes.
     pub hints_taken: u64,
@@ -108,14 +111,17 @@ pub struct Stats {
     pub hint_bytes_max: u64,
     /// Gauge: virtual nodes that lack data.
     pub vnodes_wounded: u64,
-    /// Gauge: repair pairs, each a replica group of this shard and one other replica of that group.
+    /// Gauge: the number of repair pairs. A pair consists of a replica group of this shard and one other replica of
+    /// that group.
     pub pairs: u64,
-    /// Gauge: repair pairs that have a cursor for incremental pulls.
+    /// Gauge: repair pairs (a replica group and one other replica) that have a cursor, and so can be repaired
+    /// incrementally.
     pub pairs_with_cursor: u64,
     /// Gauge: repair pairs (a replica group and one other replica) that have not been compared since startup, or since
     /// either side was last unreachable.
     pub pairs_behind: u64,
-    /// Gauge: the repair pairs counted in `pairs_behind` whose other replica is unreachable.
+    /// Gauge: repair pairs (a replica group and one other replica) whose comparison is postponed, because the other
+    /// replica is unreachable. They are also counted in `pairs_behind`.
     pub pairs_put_off: u64,
     /// Gauge: repair pairs (a replica group and one other replica) with a pending comparison that an operator has
     /// requested.

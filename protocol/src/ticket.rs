@@ -4,8 +4,8 @@ use core::fmt;
 
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 
-/// The handle of an operation in progress in one core: a slab slot and the slot's generation. The generation keeps a
-/// late answer from reaching the next operation in the slot.
+/// The handle of an operation in progress on one shard: a slab slot and the slot's generation. The generation keeps a
+/// late answer from reaching the next operation in the same slot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Ticket {
     pub index: u32,
@@ -13,7 +13,8 @@ pub struct Ticket {
     pub generation: u32,
 }
 
-/// An opaque tag by which the core's caller identifies a client's request. The core returns it with the reply.
+/// An opaque tag that identifies a client's request. The caller passes it to the protocol state machine with the
+/// request, and gets it back with the reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Origin(pub u64, pub u64);
 

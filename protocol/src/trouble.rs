@@ -32,8 +32,8 @@ numbered! {
         Stopping = 10,
         /// The replica has lost register data, and does not vote on those registers yet.
         NonVoting = 11,
-        /// The node has not yet compared all its data with the other replicas. On the wire this is reported as counts,
-        /// not in the set of troubles.
+        /// The node has not yet compared all its data with the other replicas. On the wire, this is reported as counts
+        /// of the pending repair work rather than as a bit in the set of troubles.
         Behind = 12,
         /// The thread that runs the scripts of Redis clients makes no progress.
         ScriptsStuck = 13,

@@ -1,4 +1,4 @@
-//! The cluster as a shard's protocol core sees it. A view is immutable and is replaced as a whole.
+//! The cluster as a shard's protocol state machine sees it. A view is immutable and is replaced as a whole.
 
 use core::time::Duration;
 
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub struct Keyspace {
     /// The keyspace's name: 1 to [`crate::limits::KEYSPACE_NAME_BYTES_MAX`] bytes of `[a-z0-9_-]`.
     pub name: String,
-    /// The number of replicas of each key (N): 1 to 16. Smaller clusters have fewer.
+    /// The number of replicas of each key (N), from 1 to 16. A cluster with fewer than N nodes keeps fewer copies.
     pub replicas: u8,
     /// The default consistency level for reads: how many replicas must answer.
     pub read: Level,
@@ -188,8 +188,8 @@ impl ClusterView {
         (0..self.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(lacks_quorum)
     }
 
-    /// Returns `replicas` without the members that are written off (permanently lost). If none remains, the next node
-    /// on the preference list takes over, without the data.
+    /// Returns `replicas` without the members that were declared permanently lost (written off). If no replica remains,
+    /// returns the next node on the preference list instead, although that node does not have the data.
     #[inline]
     fn left_of(&self, nodes: &[NodeId], replicas: ReplicaSet) -> ReplicaSet {
         if self.written_off.is_empty() {
@@ -212,9 +212,10 @@ impl ClusterView {
         is_still && are_same && self.ring.fingerprint() == before.ring.fingerprint()
     }
 
-    /// True if the next ring can replace the current one. Every new replica must have all its data (`is_complete`), and
-    /// so must a majority of each group's replicas. Every majority in the next ring then includes a replica that has
-    /// all acknowledged writes.
+    /// True if a ring change can complete, so that the next ring replaces the current one. `is_complete` tells whether
+    /// a node has received all its data. That must hold for every new replica, and for a majority of each changed
+    /// replica group in the next ring. Every majority in the next ring then includes a replica that has all
+    /// acknowledged writes.
     pub fn may_replace_ring(&self, is_complete: impl Fn(NodeId) -> bool) -> bool {
         let vnodes = 0..self.ring.bits().count();
         let groups = vnodes

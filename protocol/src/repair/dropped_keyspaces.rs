@@ -2,11 +2,11 @@
 //!
 //! Each shard processes one dropped keyspace at a time. It lists and removes the keys as fast as the repair rate
 //! limiter allows. A small keyspace is listed from the catalogue (an index of key names), at a cost proportional to its
-//! own size. A keyspace's name can be reused only when all members have finished, so a new keyspace never contains keys
-//! of a former one.
+//! own size. A keyspace's name can be reused only when all members have removed its keys, so a new keyspace never
+//! contains keys of a former one.
 //!
-//! The removals go through the log, because incremental backups need them: a keyspace of the same name may be created
-//! later.
+//! The removals are written to the log so that incremental backups record them. This matters if a keyspace of the same
+//! name is created later.
 
 use std::collections::BTreeSet;
 
@@ -70,8 +70,8 @@ pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Requests the next page of the dropped keyspace's keys, or pauses while the memtable is full. A full disk causes no
-/// pause, because the removals free the space that the memtable needs.
+/// Requests the next page of the dropped keyspace's keys from the store, or pauses while the memtable is full. It does
+/// not pause if the disk is full, because only removing the keys frees the disk space needed to flush the memtable.
 pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
         return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);
@@ -94,7 +94,7 @@ pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
     }
 }
 
-/// A placeholder group that is never compared with another replica.
+/// Returns a placeholder replica group for `vnode`, which is never compared with another replica.
 fn nowhere(vnode: VNode) -> ReplicaGroup {
     ReplicaGroup { vnode, copies: Copies::default() }
 }

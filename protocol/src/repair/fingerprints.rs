@@ -21,16 +21,18 @@ use crate::view::ClusterView;
 /// The minimum depth of a tree. A digest holds the fingerprints of a node's eight children, so a tree needs at least
 /// eight leaves.
 const LEVEL_MIN: u32 = 1;
-/// The object count of a leaf whose fingerprint is invalid and must be recomputed from the store.
+/// A sentinel for the object count of a Merkle tree leaf. It means that the leaf's fingerprint is invalid and must be
+/// recomputed from the store.
 const UNKNOWN: u32 = u32::MAX;
 
 /// A Merkle tree leaf: the cached fingerprint of the objects in one token range.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaf {
     pub(super) fingerprint: u64,
-    /// The number of objects in the leaf, or [`UNKNOWN`].
+    /// The number of objects in the Merkle tree leaf, or [`UNKNOWN`] if the leaf must be recomputed.
     pub(super) objects: u32,
-    /// The number of writes to the leaf. A recomputed fingerprint is discarded if this number changed during the read.
+    /// The number of writes to this Merkle tree leaf. If it changes while the leaf's fingerprint is being recomputed
+    /// from the store, the result is discarded.
     pub(super) writes: u32,
     /// The earliest time from which one of the leaf's objects can be purged as deleted or expired. 0 means that there
     /// is no such object.
@@ -41,7 +43,8 @@ pub(super) struct Leaf {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tree {
     pub(super) level: u32,
-    /// Incremented whenever the leaves are replaced, so that fingerprints computed for the old leaves are discarded.
+    /// Incremented whenever the Merkle tree's leaves are replaced, so that fingerprints computed for the old leaves are
+    /// discarded.
     pub(super) generation: u32,
     pub(super) leaves: Vec<Leaf>,
     used_at: Instant,
@@ -53,19 +56,20 @@ pub(crate) struct Fingerprints {
     bits: VNodeBits,
     own: ShardIndex,
     shards: NonZeroU16,
-    /// For each replication factor in use, one tree per vnode of the shard, in vnode order.
+    /// For each replication factor in use, one Merkle tree per vnode of the shard, in vnode order.
     trees: Vec<(Copies, Vec<Tree>)>,
-    /// The memory used by all leaves, in bytes.
+    /// The memory used by all cached Merkle tree leaves, in bytes.
     bytes: usize,
 }
 
-/// A leaf whose fingerprint is being recomputed from the store.
+/// A Merkle tree leaf whose fingerprint is being recomputed from the store.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) generation: u32,
     pub(super) place: u32,
     pub(super) tokens: TokenRange,
-    /// The new leaf: the fingerprint of the objects read so far, and the write count at the start of the read.
+    /// The Merkle tree leaf being rebuilt. It holds the fingerprint of the objects read so far, and the leaf's write
+    /// count from when reading began.
     pub(super) leaf: Leaf,
 }
 
@@ -95,7 +99,8 @@ impl Fingerprints {
         }
     }
 
-    /// Marks the leaves of a range within a vnode as unknown, because the store has changed there without a log record.
+    /// Invalidates the cached Merkle tree leaves for `range` in `vnode`. Called when the store has changed there
+    /// without a log record.
     pub(super) fn forget(&mut self, vnode: VNode, range: TokenRange) {
         if shard_of(vnode, self.shards) != self.own {
             return;
@@ -112,18 +117,18 @@ impl Fingerprints {
         }
     }
 
-    /// Drops all cached leaves. Called when keys move to other replica groups.
+    /// Drops all cached Merkle tree leaves. Called when keys move to other replica groups.
     pub(super) fn forget_all(&mut self) {
         self.clear_where(|_| true);
     }
 
-    /// Drops the leaves of a group if no comparison has used them for a while.
+    /// Drops the cached Merkle tree leaves of a replica group if no comparison has used them for a while.
     pub(super) fn release(&mut self, group: ReplicaGroup, now: Instant) {
         self.bytes -= self.tree(group).filter(|tree| tree.is_unused(now)).map_or(0, Tree::clear);
     }
 
-    /// Runs one step of the digest computation `sums`. Returns the token ranges that must be read for leaves without a
-    /// cached fingerprint.
+    /// Runs one step of `sums`, a computation of Merkle tree digests. Returns the token ranges that must be read from
+    /// the store, because their leaves have no cached fingerprint.
     pub(super) fn sum(&mut self, sums: &mut DigestSums, view: &ClusterView, now: Instant) -> Vec<TokenRange> {
         if self.tree_or_new(sums.group()).leaves.is_empty() {
             self.split(sums.group(), LEVEL_MIN);
@@ -162,7 +167,7 @@ impl Fingerprints {
         level != before
     }
 
-    /// The memory used by all leaves, in bytes.
+    /// The memory used by all cached Merkle tree leaves, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -209,15 +214,15 @@ impl Leaf {
         (self.objects, self.writes) = (UNKNOWN, self.writes.wrapping_add(1));
     }
 
-    /// True if the cached fingerprint is valid: the leaf has not been written to since, and none of its tombstones has
-    /// become purgeable. Digests omit purgeable objects.
+    /// True if this Merkle tree leaf's cached fingerprint is still valid. A write to the leaf invalidates it. So does a
+    /// tombstone that becomes purgeable, because fingerprints omit purgeable objects.
     pub(super) fn is_known(&self, view: &ClusterView) -> bool {
         self.objects != UNKNOWN && !view.is_gone(self.purge_at)
     }
 }
 
 impl Tree {
-    /// Drops the leaves, and returns the number of bytes freed.
+    /// Drops the Merkle tree's leaves, and returns the number of bytes freed.
     fn clear(&mut self) -> usize {
         let bytes = self.bytes();
         *self = Tree { generation: self.generation.wrapping_add(1), used_at: self.used_at, ..Tree::default() };

@@ -1,11 +1,11 @@
 //! Hinted handoff. Hints are objects that this shard keeps for replicas that were unreachable.
 //!
 //! A hint is an ordinary object in the store of a node that is not a replica of its key. The replicas are notified of
-//! their hints and pull them. Hints are removed only when all replicas have them, because a hint may be one of the
-//! copies that a client was promised.
+//! their hints and pull them. Hints are removed only when all replicas have them, because a hint may have counted
+//! towards the quorum of an acknowledged write.
 //!
-//! The local data of a virtual node that has moved to other nodes also count as hints. The store drops them as a whole
-//! range, and only the keys in the memtable are removed one by one.
+//! When a virtual node moves to other nodes, its remaining local data also count as hints. The store drops them as a
+//! whole range, and only the keys in the memtable are removed one by one.
 
 use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -60,7 +60,8 @@ pub(crate) struct Hints {
     bytes: u64,
     bytes_max: u64,
     offer_at: Instant,
-    /// When to drop, in one batch, the vnodes that this node no longer replicates and has fully handed off.
+    /// The time at which to drop the data of former vnodes: those that this node no longer replicates and has fully
+    /// handed off. They are dropped together.
     drop_at: Option<Instant>,
     /// The state of the startup scan that counts the stored hints. Their number is unknown until it is done.
     count: Count,
@@ -98,8 +99,8 @@ impl Hints {
         self.bytes_max
     }
 
-    /// Checks whether there is space for another hint. Each group has a limit too, so that one dead replica cannot use
-    /// up all the space.
+    /// Checks whether there is space for another hint of `bytes` bytes. Besides the shard's limit, each replica group
+    /// has its own, so that hints for one dead replica cannot use up all the space.
     pub(crate) fn check_room(&self, group: ReplicaGroup, bytes: usize) -> Result<(), Refusal> {
         let of_group = self.held.get(&group).map_or(0, |held| held.bytes);
         let (bytes, bytes_max) = (bytes as u64, self.bytes_max);
@@ -125,8 +126,9 @@ impl Hints {
         self.drop_at
     }
 
-    /// Adapts the hints to a new cluster view. Objects of groups that this node leaves become hints, and hints of
-    /// groups that it joins become ordinary copies. Handoff progress is reset for all replicas.
+    /// Adapts the hints to a new cluster view. If this node leaves a replica group, its objects in that group become
+    /// hints. If it joins a group, its hints for that group become ordinary copies. Handoff progress is reset for all
+    /// replicas.
     pub(super) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: ShardIndex, shards: NonZeroU16) {
         let held = core::mem::take(&mut self.held);
         self.bytes = 0;
@@ -153,8 +155,8 @@ impl Hints {
         }
     }
 
-    /// Offers all remaining hints at once to a peer that is reachable again. That includes hints that it has pulled
-    /// before, because it may have restarted with an empty disk. `shards` is the shard count of the peer's node.
+    /// Offers all remaining hints immediately to a peer that is reachable again. That includes hints that the peer has
+    /// pulled before, because it may have restarted with an empty disk. `shards` is the shard count of the peer's node.
     pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16) {
         for (_, held) in self.held.iter_mut().filter(|(group, _)| shard_of(group.vnode, shards) == peer.shard) {
             held.handed.remove(&peer.node);
@@ -205,7 +207,8 @@ fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
     !view.copies().any(|copies| view.is_replica(ReplicaGroup { vnode, copies }))
 }
 
-/// Asks the store to drop the vnodes that this node no longer replicates and has fully handed off, if that is due.
+/// Asks the store to drop the data of vnodes that this node no longer replicates and has fully handed off. Does nothing
+/// before the scheduled time.
 pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
     let (view, repair) = (&cx.state.view, &mut cx.state.repair);
     let hints = &mut repair.hints;
@@ -238,7 +241,8 @@ pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &
     groups.into_iter().for_each(|group| let_go(group, operations, cx));
 }
 
-/// Records that the replica `from` has pulled all hints of `group` up to `mark`, and removes them if all replicas have.
+/// Records that the replica `from` has pulled all hints of `group` up to the sequence number `mark`. Removes the hints
+/// once every replica has pulled them.
 pub(crate) fn handed_over(
     from: NodeId,
     group: ReplicaGroup,
@@ -323,7 +327,8 @@ pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
     }
 }
 
-/// The ranges that may contain hints: this shard's vnodes with a replica group that this node does not belong to.
+/// Returns the token ranges that may contain hints. These are the shard's vnodes in which this node is not a replica
+/// for at least one replication factor.
 pub(super) fn places(view: &ClusterView, own: ShardIndex, shards: NonZeroU16) -> VecDeque<TokenRange> {
     let is_kept = |vnode: &VNode| view.copies().all(|copies| view.is_replica(ReplicaGroup { vnode: *vnode, copies }));
     let others = own_vnodes(view, own, shards).filter(|vnode| !is_kept(vnode));

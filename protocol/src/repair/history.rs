@@ -1,16 +1,18 @@
-//! The history of a shard's log, which validates the repair cursors that other replicas hold.
+//! The history of a shard's log, used to check whether the repair cursors that other replicas hold are still valid.
 //!
-//! A replica with a [`RepairCursor`] has merged everything that this shard had in a virtual node up to some log record.
-//! It then needs only the objects with later record numbers. That is correct as long as these invariants hold:
+//! A [`RepairCursor`] names a record in this shard's log. Its holder has merged everything that this shard had in one
+//! virtual node up to that record, and needs only the objects with later record numbers. That is correct as long as
+//! these invariants hold:
 //!
-//! 1. **A record number has one meaning.** After a crash, and even more so in a restored copy of the directory, a shard
-//!    reuses numbers from an earlier run of the process. So each run has a unique name, and the next run remembers up
-//!    to which record the two logs certainly agree. A cursor from an earlier run is valid up to that record, and a
-//!    cursor from an unknown run is invalid.
-//! 2. **Each object that arrives gets a new record number.** There are two exceptions: bulk fills assign no number, and
-//!    a change of a keyspace's N moves old records into another replica group. So each virtual node has a lineage ID,
-//!    which is regenerated before either can happen: when data are lost, and when the ring changes. No cursor is issued
-//!    until the fill has ended.
+//! 1. **A record number has one meaning.** After a crash or a restore from a copy, a shard reuses record numbers that
+//!    an earlier run of the process has used. So each run has a unique name, and the next run remembers up to which
+//!    record the two logs certainly agree. A cursor from an earlier run is valid up to that record, and a cursor from
+//!    an unknown run is invalid.
+//! 2. **Each object that arrives gets a new record number.** There are two exceptions. Bulk imports assign no number,
+//!    and a change of a keyspace's replication factor moves old records into another replica group. So each cursor
+//!    includes the virtual node's lineage ID, a generation number whose change invalidates the cursor. The ID changes
+//!    before either exception can occur: when data are lost, and when the ring changes. No cursor is issued until the
+//!    import has ended.
 //!
 //! The history is saved with the cursors ([`super::saved`]). If it is lost, all cursors become invalid, which only
 //! costs a full comparison.
@@ -25,8 +27,8 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::VNode;
 use crate::ticket::Lsn;
 
-/// An earlier run of the shard's process (from one start to the next), and the last log record that it has in common
-/// with later runs.
+/// An earlier run of the shard's process, from one start to the next. Records how much of that run's log is known to
+/// have survived the restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FormerRun {
     pub(super) name: u64,
@@ -42,8 +44,8 @@ struct VNodeHistory {
     written: Lsn,
 }
 
-/// The data that validates other replicas' repair cursors: the IDs of the shard's process runs (one per start), and a
-/// lineage ID (generation) for each vnode.
+/// The data needed to check whether another replica's repair cursor (a position in this shard's log) is still valid. It
+/// holds an ID for each recent start of the process, and a generation ID, called lineage, for each vnode.
 #[derive(Debug)]
 pub(crate) struct History {
     run: u64,
@@ -52,20 +54,21 @@ pub(crate) struct History {
     shards: NonZeroU16,
     /// The history of each vnode of the shard, in vnode order.
     vnodes: Vec<VNodeHistory>,
-    /// The number of lineage IDs (vnode generations that invalidate repair cursors) created since the shard started.
+    /// The number of lineage IDs generated since the shard started. A lineage ID is a vnode's generation number;
+    /// changing it invalidates the vnode's repair cursors.
     drawn: u64,
 }
 
 impl History {
-    /// Creates a fresh history, for which all existing cursors are invalid.
+    /// Creates an empty log history. It treats all repair cursors that were issued earlier as invalid.
     pub(super) fn new(boot: &Boot) -> History {
         let vnodes = boot.view.ring.bits().count().div_ceil(boot.shards.get().into());
         let vnodes = vec![VNodeHistory { lineage: boot.salt, written: boot.recovered }; vnodes];
         History { run: boot.salt, former: Vec::new(), shards: boot.shards, vnodes, drawn: 0 }
     }
 
-    /// Restores the saved process runs and the vnodes' lineage IDs, so that repair cursors from before the restart stay
-    /// valid.
+    /// Restores the history saved before the restart, so that repair cursors issued earlier stay valid. `runs` are the
+    /// earlier runs of the process, and `lineages` holds the generation ID of each vnode.
     pub(super) fn resume(&mut self, runs: Vec<FormerRun>, lineages: impl Iterator<Item = (VNode, u64)>) {
         self.former = runs;
         for (vnode, lineage) in lineages {
@@ -90,7 +93,8 @@ impl History {
         self.vnodes.get(self.place(vnode)).is_none_or(|history| lsn < history.written)
     }
 
-    /// Gives `vnode` a new lineage id, which invalidates all cursors that other replicas hold for it.
+    /// Gives `vnode` a new lineage ID (generation number). This invalidates all repair cursors that other replicas hold
+    /// for the vnode.
     pub(super) fn draw_lineage(&mut self, vnode: VNode) {
         if is_planted(Planted::CursorOutlivesFill) {
             return;
@@ -109,7 +113,8 @@ impl History {
         RepairCursor { run: self.run, lineage: self.lineage(vnode), upto }
     }
 
-    /// The log record after which the holder of `cursor` may lack objects of `vnode`; `None` if the cursor is invalid.
+    /// Returns the log position up to which the holder of the repair cursor `cursor` has all objects of `vnode`.
+    /// Returns `None` if the cursor is invalid.
     pub(super) fn since(&self, vnode: VNode, cursor: RepairCursor) -> Option<Lsn> {
         let former = || self.former.iter().find(|former| former.name == cursor.run);
         let shared = if cursor.run == self.run { cursor.upto } else { cursor.upto.min(former()?.upto) };

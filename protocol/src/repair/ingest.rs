@@ -2,12 +2,15 @@
 //! have moved away.
 //!
 //! In ranges where a new or recovering replica has no data, objects need no merge. They are written to the sorted store
-//! some megabytes at a time; RocksDB calls that ingestion. They arrive as stored records, or as objects if the source
-//! runs an older version or lacks data itself.
+//! some megabytes at a time; RocksDB calls that ingestion. The source replica sends them as raw stored records. It
+//! sends decoded objects instead if it runs an older version or lacks data itself.
 //!
 //! ```text
 //! pull: records of empty parts ──► batch ──some megabytes, or a second──► ingested ──► the same pull again, which merges
 //! ```
+//! A repair pull collects the records for its empty ranges in a batch. The batch is written once it holds some
+//! megabytes or is a second old. The pull then runs a second time, as a normal merge.
+//!
 //! No client reads the range until the second pull has ended. That pull fetches objects that were lost in transit, or
 //! that were not written because their key already had an object. The store makes one bulk change at a time.
 
@@ -32,7 +35,7 @@ use crate::watch::feed;
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
     gathered: Batch,
-    /// When the batch is written even if it is not full.
+    /// The time at which the batch of objects for bulk import is written to the store, even if it is not full.
     leaves_at: Option<Instant>,
     under_way: Option<BulkWrite>,
 }
@@ -43,27 +46,29 @@ struct Batch {
     chunks: Vec<RecordChunk>,
     bytes: usize,
     vnodes: BTreeSet<VNode>,
-    /// The vnode whose large bulk fill has claimed this batch. Large fills of other vnodes must wait for a later batch.
+    /// The vnode whose large bulk import has claimed the batch being collected. Large imports for other vnodes must
+    /// wait for a later batch.
     large: Option<VNode>,
-    /// Pulls to repeat when the batch is in the store.
+    /// The repair pulls that added to this bulk import batch. Each runs again once the batch is in the store.
     tasks: Vec<PullTask>,
 }
 
-/// A bulk fill or a bulk drop that the store is executing.
+/// A bulk write that the store is executing: either an import of objects into empty ranges, or the removal of whole
+/// vnodes.
 #[derive(Debug, Default)]
 struct BulkWrite {
     /// The remaining store commands of this bulk write, issued one at a time.
     later: VecDeque<Effect>,
     vnodes: BTreeSet<VNode>,
     tasks: Vec<PullTask>,
-    /// True if the write drops the vnodes rather than fills them.
+    /// True if this bulk write drops the vnodes' data, false if it imports data into them.
     is_drop: bool,
     /// True if the ring has changed since the write began.
     is_outdated: bool,
 }
 
 impl Ingest {
-    /// Adds the objects of a pull to the batch.
+    /// Adds the objects that a repair pull has fetched to the next bulk import batch.
     pub(super) fn gather(&mut self, task: PullTask, objects: Vec<KeyedObject>, now: Instant) {
         let batch = &mut self.gathered;
         batch.bytes += objects.iter().map(KeyedObject::bytes).sum::<usize>();
@@ -72,7 +77,7 @@ impl Ingest {
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// Adds a page of stored records, which covers the range `tokens`, to the batch.
+    /// Adds a page of raw stored records, which covers the range `tokens`, to the next bulk import batch.
     pub(super) fn gather_records(&mut self, group: ReplicaGroup, tokens: TokenRange, records: Bytes, now: Instant) {
         if records.is_empty() {
             return;
@@ -84,15 +89,18 @@ impl Ingest {
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// Records that a pull has added all its objects. The pull is repeated once the batch is written.
+    /// Records that a repair pull has added all its objects to the bulk import batch. The pull runs again once the
+    /// store has written that batch.
     pub(super) fn finish(&mut self, task: PullTask, now: Instant) {
         self.gathered.tasks.push(task);
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// Backpressure for bulk fills: true if a pull that has `received` this many bytes may request more records. A pull
-    /// waits while the store cannot keep up. Only one large fill adds to a batch, so that the batch is one token range,
-    /// which the store can write as a finished run (sorted file).
+    /// Applies backpressure to bulk imports. Returns true if a repair pull may request more records, given that it has
+    /// `received` this many bytes so far. A pull waits while the store cannot keep up.
+    ///
+    /// Only one large import may add to each batch. The batch then covers a single token range, which the store can
+    /// write directly as a sorted file.
     pub(super) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
         if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
             return false;
@@ -113,18 +121,20 @@ impl Ingest {
         self.under_way.is_some()
     }
 
-    /// True if repair pulls must wait, because the store is dropping vnodes that this node may replicate again. A pull
-    /// would otherwise skip objects that are present now but about to be dropped.
+    /// True if repair pulls must wait until the store has finished dropping vnodes. This applies if the ring has
+    /// changed during the drop, so that this node may replicate those vnodes again. A pull would otherwise skip objects
+    /// that are still present but about to be dropped.
     pub(super) fn delays_pulls(&self) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
     }
 
-    /// When the batch is to be written.
+    /// The time at which the collected bulk import batch is due to be written to the store.
     pub(super) fn next_at(&self) -> Option<Instant> {
         if self.under_way.is_some() { None } else { self.leaves_at }
     }
 
-    /// Discards the batch after a change of the cluster view. Its replica groups are compared again later.
+    /// Discards the collected bulk import batch after a change of the cluster view. The affected replica groups are
+    /// compared again later.
     pub(super) fn forget(&mut self) {
         (self.gathered, self.leaves_at) = (Batch::default(), None);
         if let Some(write) = &mut self.under_way {
@@ -133,7 +143,7 @@ impl Ingest {
     }
 }
 
-/// Writes the batch if it is large or old enough.
+/// Writes the collected bulk import batch to the store if it is large or old enough.
 pub(super) fn proceed(cx: &mut Context<'_>) {
     let ingest = &mut cx.state.repair.ingest;
     let is_due = INGEST_BYTES <= ingest.gathered.bytes || ingest.leaves_at.is_some_and(|at| at <= cx.now.instant);
@@ -174,8 +184,8 @@ pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     debug_assert!(before.is_none(), "one bulk change at a time");
 }
 
-/// Handles the store's completion of a bulk write, which has partly failed if `is_whole` is false. `records` is the
-/// number of imported records, and `latest` their latest timestamp.
+/// Handles the store's completion of a bulk write. `is_whole` is false if part of the write failed. `records` is the
+/// number of imported records, and `latest` is their latest timestamp.
 pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.stats.repair_objects += records;
     cx.state.clock.pass(latest);

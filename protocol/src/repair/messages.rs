@@ -9,17 +9,20 @@ use crate::object::KeyedObject;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Lsn;
 
-/// The state of a pull's source replica when it began to read its store.
+/// The state of the replica that answers a repair request (the source), as of when it began to read its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SourceState {
-    /// The source's incarnation. If it changes during a pull, the source has lost data.
+    /// The source replica's incarnation, which changes after a crash or data loss. A change during a repair pull means
+    /// that the source has lost data.
     pub incarnation: Incarnation,
     pub is_whole: bool,
     /// The sequence number of the latest hint that the source had stored.
     pub hints: HintMark,
-    /// The repair cursor that the requester may keep once it has merged everything that the source had when it started
-    /// reading. Only replicas of the current ring that have lost no data provide one. It is sent only on links of
-    /// protocol version 4, as the last field of the message.
+    /// The position in the source replica's log from which the requester's next repair may continue. It becomes valid
+    /// once the requester has merged everything that the source had when it started reading.
+    ///
+    /// A source provides a cursor only if it is a replica in the current ring and has lost no data. The field is sent
+    /// only on links of protocol version 4, at the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -28,17 +31,19 @@ fields!(SourceState: incarnation, is_whole, hints; cursor);
 /// A position in a source replica's log, for incremental repair of one virtual node. Opaque to all other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairCursor {
-    /// Identifies the process run of the source's shard (from one start to the next) that issued the cursor.
+    /// Identifies the run of the source replica's process that issued this cursor. A run lasts from one start to the
+    /// next.
     pub run: u64,
-    /// The virtual node's lineage id. It changes, invalidating the cursor, whenever objects may arrive without a new
-    /// log record.
+    /// The virtual node's generation ID. It changes whenever objects may enter the virtual node without a new log
+    /// record, which invalidates this cursor.
     pub lineage: u64,
     pub upto: Lsn,
 }
 
 fields!(RepairCursor: run, lineage, upto);
 
-/// Requests the objects in a token range that the source wrote after `cursor`, except those that the requester has.
+/// A request for incremental repair. It asks another replica for the objects in a token range that it wrote after the
+/// log position `cursor`, except those that the requester already has.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeAsk {
     pub cursor: RepairCursor,
@@ -58,7 +63,7 @@ pub struct ChangeAnswer {
     pub first: Token,
     /// The first token that the answer does not cover; `None` if it covers the whole range.
     pub next: Option<Token>,
-    /// True if the source may have missed writes, and has not pulled from the requester since.
+    /// True if the answering replica may have missed writes, and has not repaired itself from the requester since then.
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
 }
@@ -66,14 +71,14 @@ pub struct ChangeAnswer {
 fields!(ChangeAnswer: first, next, is_behind, objects);
 optional!(RepairCursor, ChangeAnswer);
 
-/// A page of records in on-disk format, sent for a bulk fill.
+/// A page of records in on-disk format, sent to a replica that imports them in bulk into an empty range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordPage {
     /// The first token of the requested range, which identifies the request.
     pub first: Token,
     /// The first token that the page does not cover; `None` if it covers the whole range.
     pub next: Option<Token>,
-    /// The encoded records, sorted and formatted as in a run file (`docs/spec/disk.md`).
+    /// The encoded records, sorted and formatted as in the store's sorted files (runs). See `docs/spec/disk.md`.
     pub records: Bytes,
 }
 

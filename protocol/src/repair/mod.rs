@@ -6,6 +6,9 @@
 //!                                        ▼               │
 //!                                      store_scan: reads the store, here and at the source
 //! ```
+//! The scheduler picks a replica group and another replica to repair it from. The two replicas scan their stores and
+//! compare the results, and the differing objects are fetched and merged.
+//!
 //! Every repair is a *pull*: the replica that lacks data fetches it from a source replica, which keeps no session. A
 //! pull asks for what the source has written since a *cursor*, the log position that the previous pull reached. Without
 //! a valid cursor, it compares Merkle trees whose fingerprints are computed from the store.
@@ -79,8 +82,8 @@ pub(crate) struct RepairState {
     /// The results of merges that repair pulls have requested, each with the pull's ticket (ID). Queued until the end
     /// of the current event.
     pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
-    /// The operations that were in progress at the last topology change. They may still hold objects that a sweep
-    /// (round of tombstone expiry) would purge.
+    /// The operations that were in progress at the last topology change. They may still carry old versions of deleted
+    /// objects, so the next round of tombstone expiry waits for them.
     pub(crate) begun_before: Vec<Ticket>,
     /// The stale replicas that reads and writes have detected during the current event.
     pub(crate) findings: Vec<Finding>,
@@ -89,7 +92,7 @@ pub(crate) struct RepairState {
     /// The store scans that this shard is running for its peers' repair requests.
     pub(crate) surveys: Vec<PeerSurvey>,
     rate_limiter: RepairRateLimiter,
-    /// The rate limiter for the records that bulk fills send and receive.
+    /// The rate limiter for the records sent and received in bulk fills (imports into empty token ranges).
     fill_limiter: RepairRateLimiter,
 }
 
@@ -127,15 +130,15 @@ impl RepairState {
         repair
     }
 
-    /// Stops this replica from voting on the registers of a vnode in which it has lost data, because it may have lost
-    /// Paxos promises. No proposer relies on such a promise after [`REGISTER_TRY_MAX`], so repair pulls that start
-    /// after that time fetch everything that was agreed.
+    /// Suspends this replica's Paxos voting on the registers of `vnode` after a data loss, because it may have
+    /// forgotten its promises. Proposers rely on a promise for at most [`REGISTER_TRY_MAX`]. A repair that starts after
+    /// that delay therefore fetches every value that was agreed with a forgotten promise.
     fn mute(&mut self, vnode: VNode, now: Instant) {
         self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
     }
 
-    /// Marks `ranges` as wounded (having lost data). This replica does not answer requests in them until it has pulled
-    /// them from every other replica.
+    /// Marks `ranges` as wounded, meaning that this replica may have lost data in them. It does not serve these ranges
+    /// until it has repaired them from every other replica.
     pub(crate) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], now: Instant) {
         let bits = view.ring.bits();
         let has_registers = view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
@@ -190,7 +193,7 @@ pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
     pulls.into_iter().chain(later.into_iter().flatten()).min()
 }
 
-/// Adapts repair to a new cluster view, and compares again where replicas have changed.
+/// Adapts the repair state to a new cluster view. Replica groups whose replicas have changed are compared again.
 pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.view.sweeps != before.sweeps {
         cx.state.stats.sweeps += 1;
@@ -236,8 +239,9 @@ pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns:
 }
 
 impl RepairState {
-    /// Invalidates other replicas' cursors for the vnodes that, in the new view, may receive objects without a new log
-    /// record: from a bulk fill, or from a keyspace whose N has changed.
+    /// Invalidates the repair cursors that other replicas hold for some vnodes after a view change. This affects vnodes
+    /// that may now gain objects without a log record, because a cursor would miss such objects. They come from a bulk
+    /// import, or from a keyspace whose replication factor has changed.
     fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
         let regrouped = view.regrouped(before);
         let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);
@@ -247,13 +251,13 @@ impl RepairState {
         }
     }
 
-    /// Adapts both rate limiters to the core's load: see [`RepairRateLimiter::adapt`].
+    /// Adapts the rate limiters for repair and for bulk imports to the CPU load. See [`RepairRateLimiter::adapt`].
     pub(crate) fn adapt_rate(&mut self, busy_percent: u8) {
         self.rate_limiter.adapt(busy_percent);
         self.fill_limiter.adapt(busy_percent);
     }
 
-    /// The configured rate of bulk fills, in bytes a second.
+    /// The configured rate limit for bulk fills (imports into empty token ranges), in bytes per second.
     pub(crate) fn fill_rate(&self) -> u64 {
         self.fill_limiter.most()
     }

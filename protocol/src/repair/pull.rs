@@ -8,9 +8,14 @@
 //!   ╰──────────────────────────────parts are left to compare or fetch──────────────────────────╯
 //! any state ──timeout, refusal, new incarnation or epoch──► failed, retried later
 //! ```
-//! With or without a repair cursor, a successful pull has merged everything that the source had at its first answer,
-//! and keeps the cursor of that answer. If an operator has requested a comparison, it runs after the incremental phase
-//! and counts the objects which that phase has missed.
+//! A pull with a cursor (a saved position in the source's log) is incremental. It lists the recently written local
+//! objects, and fetches the source's other recent objects. Without a valid cursor, it compares Merkle tree digests and
+//! fetches the objects where they differ. In both cases it then waits until the merged objects are durable
+//! ("settling").
+//!
+//! A successful pull has merged everything that the source had when it first answered. It saves the cursor from that
+//! answer for the next pull. If an operator has requested a comparison, it runs after the incremental phase and counts
+//! the objects which that phase has missed.
 //!
 //! Token ranges that are empty or nearly empty locally are filled in bulk (`ingest`) instead of merged; then the group
 //! is pulled once more. A pull pauses when the rate limiter requires it. Merging never overwrites, so neither the order
@@ -49,7 +54,7 @@ mod records;
 mod requests;
 
 impl SourceState {
-    /// This shard's current state as the source of a pull of `group`.
+    /// Returns the state that this shard reports to a replica that is repairing `group` from it.
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
         let is_whole = !repair.wounds.touch(group.vnode);
@@ -69,18 +74,19 @@ pub(crate) struct Pull {
     epoch: u64,
     /// The pull's deadline. It needs one because a source may never run out of objects to send.
     end: Instant,
-    /// The state that the source reported in its first answer.
+    /// The state that the source replica reported in its first answer to this repair pull.
     source_state: Option<SourceState>,
-    /// The progress of the incremental phase, which fetches the objects written after the cursor; `None` outside that
-    /// phase.
+    /// The progress of the pull's incremental phase, which fetches the objects that the source replica has written
+    /// since the previous pull. `None` outside that phase.
     changes: Option<ChangePull>,
-    /// True once the incremental phase has merged all objects. A comparison should then find nothing missing that the
-    /// source had at its first answer.
+    /// True once this repair pull has merged all of the source replica's recent changes. This replica should then have
+    /// every object that the source had when it first answered.
     is_caught_up: bool,
-    /// For each object in the source's latest answer: true if the incremental phase should already have fetched it.
+    /// One flag for each object in the source replica's latest answer. It is true if incremental repair should already
+    /// have delivered that object.
     covered: Vec<bool>,
-    /// The local log position after which the next pull lists its recently written objects. It is saved as
-    /// [`PullPosition::own`](super::scheduler::PullPosition::own).
+    /// A position in the local log. The next repair pull tells its source which local objects were written after it, so
+    /// that the source can skip them. It is saved as [`PullPosition::own`](super::scheduler::PullPosition::own).
     own: Lsn,
     /// The Merkle tree nodes that are still to be compared.
     parts: Vec<TreeNode>,
@@ -89,11 +95,11 @@ pub(crate) struct Pull {
     /// The Merkle tree nodes that contain locally corrupt objects. They are fetched last. A comparison cannot find
     /// them, because an object's digest is stored apart from its record and stays correct when the record is corrupted.
     damaged: Vec<WantedNode>,
-    /// The stack of Merkle tree nodes that are still to be filled in bulk.
+    /// The stack of Merkle tree nodes whose objects are still to be imported in bulk, without merging.
     fills: Vec<WantedNode>,
-    /// The remaining token range of the current bulk fill.
+    /// The token range that the current bulk import has yet to fetch.
     filling: Option<TokenRange>,
-    /// The bytes of bulk fill records received so far.
+    /// The total size in bytes of the raw records that this pull has received for bulk import.
     record_bytes: usize,
     has_filled: bool,
     /// The Merkle tree node whose objects have arrived only in part, and the hashes of the objects received.
@@ -124,8 +130,8 @@ enum PullStage {
         fills: bool,
     },
     FetchingRecords,
-    /// The pull is deleting local objects that were resurrected here after other replicas purged them. The fetched
-    /// `objects` are merged afterwards.
+    /// The repair pull is deleting stale local objects: other replicas have deleted and purged them, but a data loss
+    /// has brought them back here. The fetched `objects` are merged afterwards.
     Doubting {
         objects: Vec<KeyedObject>,
     },
@@ -279,7 +285,8 @@ pub(crate) fn refused(ticket: Ticket, from: PeerShard, operations: &mut InFlight
     }
 }
 
-/// Fails a pull and drops its cursor, because the source was downgraded to a version that does not support cursors.
+/// Fails a repair pull and discards its cursor (the saved position in the source's log). Called when the source replica
+/// was downgraded to a version without incremental repair.
 pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(pull) = pull_from(from, ticket, operations) {
         pull.give_up_cursor(cx);
@@ -321,8 +328,8 @@ impl Pull {
         PULL_ANSWER_MIN * (1 << self.task.patience)
     }
 
-    /// True if an answer from the source is valid: it has the pull's epoch, and the source has lost no data since its
-    /// first answer.
+    /// True if an answer from the source replica is valid for this repair pull. The answer must have the pull's
+    /// topology epoch, and the source must not have lost data since its first answer.
     fn accept_answer(&mut self, epoch: u64, source_state: SourceState) -> bool {
         let first = *self.source_state.get_or_insert(source_state);
         epoch == self.epoch && source_state.incarnation == first.incarnation

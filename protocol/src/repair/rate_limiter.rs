@@ -39,8 +39,8 @@ impl RepairRateLimiter {
         self.most.get()
     }
 
-    /// The size in bytes of one page of bulk fill records. It is small enough that the rate limiter's pauses for many
-    /// pages stay below a pull's timeout.
+    /// Returns the size in bytes of one page of records in a bulk import. It depends on the rate limit, so that the
+    /// pauses for many pages together stay below the timeout of a repair pull.
     pub(super) fn page_bytes(&self) -> usize {
         (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
     }

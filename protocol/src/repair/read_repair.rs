@@ -22,15 +22,15 @@ pub(crate) struct ReadRepair {
     holder: NodeId,
 }
 
-/// A shard's read repair state: the fetches in progress, and the staleness reports sent in a topology epoch that this
-/// node has not reached yet.
+/// A shard's read repair state. It tracks the fetches in progress, and reports of stale keys that arrived too early,
+/// from a topology epoch that this node has not reached yet.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
-    /// The keys being fetched, by token. The value is the replica to fetch from next, if another report arrived during
-    /// the fetch.
+    /// The keys that read repair is fetching, by token. If a key is reported as stale again during its fetch, the value
+    /// names the replica to fetch it from next.
     under_way: BTreeMap<Token, Option<NodeId>>,
-    /// The latest future topology epoch in which a peer reported this node as stale for a key that this node does not
-    /// replicate yet.
+    /// The highest topology epoch among the stale-key reports that arrived too early. Such a report comes from a peer
+    /// in a later epoch, and concerns a key that this node does not replicate yet.
     early: Option<u64>,
 }
 
@@ -39,8 +39,8 @@ impl Repairs {
         self.early = self.early.max(Some(epoch));
     }
 
-    /// Returns true if a peer had reported this node as stale in a topology epoch that the node had not reached yet.
-    /// Clears the reports up to `epoch`, which has just begun.
+    /// Returns true if a report of a stale key arrived too early, from a topology epoch that this node had not reached.
+    /// Called when `epoch` begins, and clears the reports up to that epoch.
     pub(super) fn take_early(&mut self, epoch: u64) -> bool {
         let had_some = self.early.is_some();
         self.early = self.early.filter(|early| epoch < *early);
@@ -167,8 +167,8 @@ impl ReadRepair {
         Progress::Settled
     }
 
-    /// Ends the fetch. If another staleness report arrived meanwhile, queues a new fetch from the replica that it
-    /// named.
+    /// Ends this read repair fetch. If the key was reported as stale again meanwhile, queues a new fetch from the
+    /// replica named in that report.
     fn end(&self, cx: &mut Context<'_>) {
         if let Some(Some(holder)) = cx.state.repair.repairs.under_way.remove(&self.key.token()) {
             let (key, behind) = (self.key.clone(), cx.state.view.me);

@@ -1,5 +1,5 @@
-//! Validates the records that a peer has sent for a bulk fill. The store runs the check on each record, outside the
-//! executor.
+//! Validates the raw records that a peer has sent for a bulk import. The store runs the check on each record, outside
+//! the shard's executor thread.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use crate::object::EncodedObject;
 use crate::ring::{Copies, KeyRef, Token, TokenRange};
 use crate::view::ClusterView;
 
-/// A page of bulk fill records, with the replication factor and token range that were requested.
+/// A page of raw records that a peer has sent for a bulk import, with the replication factor and token range that were
+/// requested.
 #[derive(Clone, Debug)]
 pub struct RecordChunk {
     pub copies: Copies,
@@ -21,7 +22,8 @@ pub struct RecordChunk {
     pub records: Bytes,
 }
 
-/// The validator for bulk fill records: accepts an object if it was requested and a merge would accept it.
+/// Validates the raw records of a bulk import. It accepts an object only if the object was requested and a normal merge
+/// would accept it too.
 #[derive(Clone, Debug)]
 pub struct RecordCheck {
     view: Arc<ClusterView>,

@@ -10,11 +10,12 @@ use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, REPAIR_BYTES
 pub struct RepairLimits {
     /// The rate limit for repair, in bytes read and merged per second, including a fixed cost for each object.
     pub repair_bytes_a_second: NonZeroU64,
-    /// The rate limit for bulk fills, in bytes of records sent and received per second.
+    /// The rate limit for bulk fills (imports into empty token ranges), in bytes of records sent and received per
+    /// second.
     pub fill_bytes_a_second: NonZeroU64,
     /// The limit on the total size of the shard's hints, in bytes.
     pub hint_bytes_max: u64,
-    /// Minimum time between two sweeps ([`crate::topology::sweeps`]) that this node requests.
+    /// The minimum time between two rounds of tombstone expiry ([`crate::topology::sweeps`]) that this node requests.
     pub sweep_interval: Duration,
 }
 

@@ -1,10 +1,11 @@
-//! Saves the repair cursors, the repair history and the timeline of change feeds, so that a restart reads only what has
-//! changed.
+//! Saves the state of incremental repair and of change feeds, so that after a restart they read only what has changed.
+//! The state consists of the repair cursors (positions in other replicas' logs), the history of this shard's log, and
+//! the feeds' index from times to log positions.
 //!
-//! The saved state may be lost or rolled back to an earlier version. Both are safe, because an earlier cursor only
-//! claims less progress. However, a cursor must not be restored if an event has invalidated it since. This module
-//! detects a ring change by the epoch. The caller detects a wound (lost data) by saving its count of wounds next to
-//! these bytes.
+//! Losing the saved state or restoring an earlier version is safe, because an earlier cursor only claims less progress.
+//! However, a cursor must not be restored if a ring change or a data loss has invalidated it since. This module detects
+//! a ring change by comparing epochs. The caller detects a data loss by saving its count of wounds (lost ranges) next
+//! to this state.
 
 use bytes::Bytes;
 
@@ -44,8 +45,8 @@ fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
-    /// Encodes the repair cursors and history, to be passed in [`Boot::cursors`] at the next start. All merges that the
-    /// cursors cover must be in the log at or before position `durable`.
+    /// Encodes the repair cursors and the log history, to be passed in [`Boot::cursors`] at the next start. `durable`
+    /// is a position in the local log. Every object that the cursors claim as merged must be logged at or before it.
     pub(crate) fn save(&self, epoch: u64, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
         let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
         vnodes.dedup();
@@ -69,8 +70,8 @@ impl RepairState {
         bytes
     }
 
-    /// Restores the cursors and history saved before the restart, unless the epoch has changed or the recovered log is
-    /// shorter than they assume.
+    /// Restores the repair cursors and the log history that were saved before the restart. They are discarded if the
+    /// topology epoch has changed, or if the recovered log is shorter than it was when they were saved.
     pub(super) fn resume(&mut self, boot: &Boot) {
         let is_valid = |saved: &SavedCursors| {
             let is_in_log = saved.runs.iter().all(|run| run.upto <= boot.recovered);

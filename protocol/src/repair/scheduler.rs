@@ -27,8 +27,9 @@ mod pair;
 #[cfg(test)]
 mod tests;
 
-/// The due time of the comparisons that follow a bulk fill. They run before further fills, so that the group serves
-/// requests early, and so that their pauses for the rate limiter overlap with the transfer.
+/// The earliest possible due time, which puts a repair pull at the front of the queue. It is used for the comparison
+/// that follows a bulk import, so that the replica group can serve requests before further imports run. The
+/// comparison's rate limiter pauses then also overlap with those imports.
 const FRONT_OF_QUEUE: Instant = Instant(0);
 
 /// The reason for a pull, which is also its priority. The most urgent comes first.
@@ -57,17 +58,18 @@ pub(crate) struct PullTask {
     begun: Instant,
     /// The number of consecutive failed pulls from this source. Each one doubles the timeout.
     pub(crate) patience: u8,
-    /// True if the pull may fill locally empty ranges in bulk.
+    /// True if this repair pull may import objects in bulk, without merging, into ranges that are empty locally.
     pub(crate) may_fill: bool,
-    /// The repair position at which the previous pull from this source ended. `None` if the source provided no repair
-    /// cursor.
+    /// The log positions at which the previous repair pull from this source replica ended. `None` if the source
+    /// provided no cursor for incremental repair.
     pub(crate) position: Option<PullPosition>,
     /// True if an operator has requested a full comparison, which runs even if there is a cursor.
     pub(crate) is_asked: bool,
 }
 
-/// An entry in the repair queue: a pull of a (replica group, source) pair, given by its index, or a pull of the hints
-/// that a node holds. The enum's ordering breaks ties between entries of equal urgency and time.
+/// An entry in the repair queue. It stands either for a pull of a replica group from one source replica, or for a pull
+/// of the hints that a node holds. A (group, source) pair is identified by its index. The enum's ordering breaks ties
+/// between entries of equal urgency and time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Duty {
     Pair(u32),
@@ -83,10 +85,11 @@ pub(crate) struct RepairScheduler {
     /// The nodes whose hints this replica has pulled in this epoch. They may still hold the hints for other replicas,
     /// so they are asked again if this replica loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// The nodes whose hints are being pulled a second time, after a data loss. They consider those hints delivered and
-    /// do not offer them again, so this replica must retry a failed pull itself.
+    /// The nodes from which this replica must pull hints a second time, because it has lost data. Those nodes consider
+    /// the hints delivered and do not offer them again. This replica must therefore retry a failed pull itself.
     hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// The peer shards that have coordinated changes of this shard's registers without being replicas of them.
+    /// The peer shards that have coordinated a change of a register (a Paxos-replicated key) stored on this shard,
+    /// without being a replica of that register.
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
     round_at: Instant,
@@ -96,9 +99,9 @@ pub(crate) struct RepairScheduler {
 }
 
 impl RepairScheduler {
-    /// Rebuilds the (replica group, source) pairs at startup or for a new cluster view, and queues a pull for each. A
-    /// pair that is already up to date and whose replicas do not change gets the lowest urgency. A ring change waits
-    /// until the other pairs have been pulled.
+    /// Rebuilds the list of (replica group, source replica) pairs, at startup or for a new cluster view, and queues a
+    /// repair pull for each pair. A pair gets the lowest urgency if it is already up to date and its replicas do not
+    /// change. All other pairs must be pulled before a ring change can complete.
     pub(super) fn adopt(&mut self, view: &ClusterView, own: ShardIndex, shards: NonZeroU16, now: Instant) {
         let mute = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?)));
         let mute: Vec<(VNode, Instant)> = mute.collect();
@@ -163,9 +166,9 @@ impl RepairScheduler {
         None
     }
 
-    /// True if the pull of the (replica group, source) pair at index `place` must wait because its group is already
-    /// being pulled. Otherwise two sources would send the same objects. A running pull from another source does not
-    /// count if it is a retry.
+    /// True if the pull of the (replica group, source) pair at index `place` must wait for a running pull of the same
+    /// group. Waiting keeps two sources from sending the same objects. There is no waiting for a pull from another
+    /// source that is being retried after a failure.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
         let first = self.pairs.partition_point(|pair| pair.group < group);
@@ -185,8 +188,8 @@ impl RepairScheduler {
         first.filter(|(found, ..)| *found == wanted).copied()
     }
 
-    /// Starts the next periodic pull, if it is due. These pulls visit all pairs evenly over [`REPAIR_INTERVAL`],
-    /// however much urgent work there is.
+    /// Starts the next periodic repair pull, if it is due. These pulls cover every replica group and source once per
+    /// [`REPAIR_INTERVAL`], evenly spaced, however much urgent work there is.
     fn next_of_round(&mut self, now: Instant) -> Option<PullTask> {
         if now < self.round_at || self.pairs.is_empty() {
             return None;
@@ -196,8 +199,8 @@ impl RepairScheduler {
         self.start_of_round(self.round_place, now)
     }
 
-    /// Starts the periodic pull of the pair at index `place`, unless that pair is being pulled or is queued for a later
-    /// time.
+    /// Starts the periodic pull of the (replica group, source) pair at index `place`, unless that pair is being pulled
+    /// or is queued for a later time.
     fn start_of_round(&mut self, place: usize, now: Instant) -> Option<PullTask> {
         let pair = &mut self.pairs[place];
         if pair.is_running || pair.queued.is_some_and(|(_, at)| now < at) {
@@ -262,8 +265,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Records whether the source of a finished pull was intact (`is_whole`), meaning that it had no lost data to
-    /// restore. The pull is queued again until it has succeeded once with an intact source.
+    /// Records whether the source replica of a finished repair pull was intact (`is_whole`), meaning that it was not
+    /// missing any lost data. The pull is repeated until it has succeeded once with an intact source.
     pub(super) fn came(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         let Some(place) = self.place(task.group, task.source) else { return };
         self.pairs[place].is_heard_whole |= is_whole;
@@ -272,7 +275,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues a pull of every (replica group, source) pair at the lowest urgency. Called after a tombstone sweep.
+    /// Queues a repair pull of every replica group from every other replica, at the lowest urgency. Called after each
+    /// round of tombstone expiry (sweep).
     pub(super) fn compare_anew(&mut self, now: Instant) {
         for place in 0..self.pairs.len() {
             self.pairs[place].is_heard_whole = false;
@@ -280,8 +284,9 @@ impl RepairScheduler {
         }
     }
 
-    /// True if every replica group has been pulled from each of its sources while that source had no lost data. Only
-    /// pulls since the last tombstone sweep and the last change of replicas count.
+    /// True if every replica group has been repaired from each of its other replicas, at a time when that replica was
+    /// not missing lost data. Only repairs since the last round of tombstone expiry and the last change of replicas
+    /// count.
     pub(crate) fn has_heard_all(&self) -> bool {
         self.pairs.iter().all(|pair| pair.is_heard_whole)
     }
@@ -295,8 +300,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Returns the replicas from which `group` was pulled while they had no lost data. Only pulls since the last
-    /// tombstone sweep and the last change of replicas count.
+    /// Returns the replicas from which `group` was repaired at a time when they were not missing lost data. Only
+    /// repairs since the last round of tombstone expiry and the last change of replicas count.
     pub(super) fn heard_whole(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> {
         let first = self.pairs.partition_point(|pair| pair.group < group);
         let of_group = self.pairs[first..].iter().take_while(move |pair| pair.group == group);
@@ -308,8 +313,8 @@ impl RepairScheduler {
         self.pairs.chunk_by(|one, other| one.group == other.group).map(|pairs| pairs[0].group)
     }
 
-    /// Handles the end of a pull's bulk fill. `is_whole` is false if part of the fill failed. The group is pulled
-    /// again, because a fill copies data without comparing the replicas.
+    /// Handles the end of a repair pull's bulk import. `is_whole` is false if part of the import failed. The replica
+    /// group is then pulled again, because an import copies data without comparing the replicas.
     pub(super) fn filled(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         if !is_whole {
             return self.ended(task, false, now);
@@ -419,8 +424,7 @@ impl RepairScheduler {
         !places.is_empty()
     }
 
-    /// Stops a wounded vnode (one with lost data) from waiting for pulls from the replicas for which `is_gone` returns
-    /// true.
+    /// Stops waiting for certain replicas to restore the lost data of `vnode`: those for which `is_gone` returns true.
     pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
@@ -470,7 +474,8 @@ impl RepairScheduler {
         of_group.zip(first..).find(|(pair, _)| pair.source == source).map(|(_, place)| place)
     }
 
-    /// Applies `change` to the pair at index `place`, and updates the counts of pairs by state.
+    /// Applies `change` to the (replica group, source) pair at index `place`, and updates the counts of pairs in each
+    /// repair state.
     fn change<T>(&mut self, place: usize, change: impl FnOnce(&mut Pair) -> T) -> T {
         let pair = &mut self.pairs[place];
         let before = pair.tally();
@@ -485,8 +490,8 @@ impl RepairScheduler {
         outcome
     }
 
-    /// Queues a pull of the pair at index `place`, or moves its queued pull forward if this request is more urgent or
-    /// earlier.
+    /// Queues a pull of the (replica group, source) pair at index `place`. If one is already queued, it moves forward
+    /// if this request is more urgent or earlier.
     fn want(&mut self, place: usize, urgency: Urgency, at: Instant) {
         self.change(place, |pair| pair.is_put_off = false);
         let pair = &mut self.pairs[place];

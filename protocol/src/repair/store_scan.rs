@@ -1,10 +1,14 @@
-//! Scans of the local store: for pulls of this shard and of peers, for hints, and for dropped keyspaces.
+//! Scans of the local store: for the repairs of this shard and of its peers, for counting and removing hints, and for
+//! removing dropped keyspaces.
 //!
 //! ```text
 //! begun ──all fingerprints are known────────────┬──► answered, for a peer when everything is durable
 //!   ╰──reads pages, as the rate limiter allows──╯
 //! ```
-//! A pull sends the same request to the source and to the local store, and compares the answers.
+//! A scan reads the store page by page, unless cached Merkle tree fingerprints already give the answer. An answer to a
+//! peer is sent only once the data that it describes are durable.
+//!
+//! A repair pull sends the same request to the other replica and to the local store, and compares the answers.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -193,7 +197,7 @@ pub(crate) enum PeerAsk {
     Want(Vec<Wanted>, u16),
     /// A request for the objects written after a cursor, from [`PeerMessage::WantChanges`].
     Changes(ChangeAsk),
-    /// A request for bulk fill records, from [`PeerMessage::WantRecords`].
+    /// A request for raw stored records to import in bulk, from [`PeerMessage::WantRecords`].
     Records(TokenRange),
 }
 
@@ -288,7 +292,8 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
 }
 
-/// True if the pull that requested this scan has failed. The fingerprints computed so far stay cached for its retry.
+/// True if the repair pull that requested this store scan has failed, which makes the scan pointless. The fingerprints
+/// computed so far stay cached for the pull's retry.
 fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
     match operations.get_mut(ticket) {
         Some(Operation::StoreScan(store_scan)) => match store_scan.requester {
@@ -338,7 +343,8 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
 }
 
 impl StoreScan {
-    /// True if all planned ranges are read, but the digest computation needs another step.
+    /// True if the scan has read all its planned token ranges, but the computation of the Merkle tree digests needs
+    /// another step.
     fn has_step_left(&self) -> bool {
         self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
     }

@@ -12,7 +12,7 @@ use crate::limits::PART_LEVEL_MAX;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 
 pub const CHILDREN: usize = 8;
-/// The number of token bits that each tree level consumes.
+/// The number of token bits that select a child at each level of the Merkle tree.
 const LEVEL_BITS: u32 = CHILDREN.ilog2();
 
 /// A node of a virtual node's Merkle tree (a "part"), encoded as a leading 1 bit, then three bits for each level.

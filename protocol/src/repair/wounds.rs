@@ -1,7 +1,8 @@
 //! Wounds: token ranges in which this replica may have lost data.
 //!
-//! A write that two replicas acknowledged may have one copy left, and it is unknown where. So this replica serves no
-//! reads or writes in a wounded range until it has pulled the range from every other replica, even from wounded ones.
+//! After a loss, an acknowledged write may survive on only one other replica, and it is unknown which one. This replica
+//! therefore serves no reads or writes in a wounded range until it has pulled the range from every other replica. That
+//! includes replicas that have lost data themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +23,8 @@ pub(crate) struct Wounds {
     ranges: BTreeMap<VNode, Vec<TokenRange>>,
     /// For each wounded vnode (one with lost data), the results of the repair pulls since the loss.
     heard: BTreeMap<VNode, Heard>,
-    /// The ranges that were repaired from a source replica that had lost data too. Writes that only that source and
-    /// this replica had may be lost.
+    /// The ranges that were repaired from a replica that had lost data too. They may still lack writes: a write that
+    /// was stored on only these two replicas may have been lost on both.
     uncertain: BTreeMap<VNode, Vec<TokenRange>>,
     /// The keys of damaged objects in the store. If repair brings no replacement for such an object, it is removed.
     damaged: BTreeSet<ObjectKey>,
@@ -34,7 +35,7 @@ pub(crate) struct Wounds {
 struct Heard {
     /// True if one of the replicas that the vnode was pulled from had lost data too.
     is_doubtful: bool,
-    /// True if some replica has objects in the vnode. A new cluster has none, and so has lost nothing.
+    /// True if some replica has objects in the vnode. If none has, as in a new cluster, then nothing was lost.
     has_objects: bool,
 }
 
@@ -68,8 +69,8 @@ impl Wounds {
         self.ranges.keys().copied()
     }
 
-    /// Returns the ranges that were repaired since startup from a replica that had lost data too. They may still lack
-    /// writes.
+    /// Returns the ranges that were repaired since startup from a replica that had lost data too. These ranges may
+    /// still lack writes.
     pub(crate) fn uncertain(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
         &self.uncertain
     }
@@ -112,8 +113,8 @@ impl Wounds {
         }
     }
 
-    /// Keeps a vnode's wounds (ranges with lost data) only if `owe` returns true for it, meaning that the vnode has
-    /// other replicas.
+    /// Forgets the ranges with lost data (wounds) of each vnode for which `owe` returns false. `owe` must return true
+    /// if the vnode has other replicas to repair it from.
     pub(super) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
         self.ranges.retain(|vnode, _| owe(*vnode));
     }
@@ -138,8 +139,8 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     }
 }
 
-/// Treats the unreachable replicas of `vnode` as permanently lost, so that the vnode is served once it is pulled from
-/// the reachable ones.
+/// Gives up on the unreachable replicas of `vnode` after a data loss. This replica then serves the vnode again as soon
+/// as it has repaired it from the reachable replicas.
 pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let was_non_voting = state.repair.rounds.is_mute();
@@ -189,9 +190,9 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
     clean_up(cx);
 }
 
-/// Handles a data loss detected at run time: marks `ranges` as wounded, and ends or restarts the affected operations.
-/// The shard also switches to a new actor ID, because it may have lost versions that it wrote and Paxos promises that
-/// it made.
+/// Handles a data loss detected at run time. Marks `ranges` as needing repair (wounded), and ends or restarts the
+/// affected operations. The shard also takes a new actor ID, its identity as a writer, because it may have forgotten
+/// versions and Paxos promises made under the old one.
 pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;

@@ -8,8 +8,8 @@ use core::num::NonZeroU16;
 
 use super::{Ring, RingNode, VNode, VNodeBits, shard_of};
 
-/// The maximum load of a node's fullest shard, in thousandths of the mean load of that node's shards. Differences
-/// between nodes add up to 4 % on top of this.
+/// The maximum load of a node's fullest shard, in thousandths of the mean load of that node's shards. Uneven load
+/// between nodes can add another 4 % at most.
 const FULLEST_PERMILLE_MAX: usize = 1100;
 
 /// Returns the smallest number of vnode bits, at least `least`, with which a new ring of `nodes` loads the shards

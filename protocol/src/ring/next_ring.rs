@@ -12,7 +12,7 @@ use crate::ring::{Ring, VNode};
 pub struct NextRing {
     ring: Ring,
     nodes: Vec<NodeId>,
-    /// The end of each vnode's list in `nodes`.
+    /// For each vnode, the index in `nodes` at which its preference list ends.
     ends: Vec<u32>,
     replicas: Vec<u8>,
 }
@@ -35,7 +35,7 @@ impl NextRing {
         &self.ring
     }
 
-    /// The N of each keyspace in the next ring, in the order of the keyspaces.
+    /// The replication factor (N) of each keyspace in the next ring, in the order of the keyspaces.
     pub fn replicas(&self) -> &[u8] {
         &self.replicas
     }

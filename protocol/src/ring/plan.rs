@@ -25,8 +25,8 @@ pub struct RingPlan {
     /// The vnode copies that move between nodes, in step order. Empty for a new ring.
     pub moves: Vec<CopyMove>,
     pub shares: Vec<PlannedShare>,
-    /// The racks whose possible share of the copies differs by more than five percent from the share that their nodes'
-    /// weights call for. Sorted by name.
+    /// The racks that cannot get the share of copies that their nodes' weights call for, sorted by name. A rack is
+    /// listed if the difference exceeds five percent.
     pub uneven_racks: Vec<UnevenRack>,
 }
 
@@ -66,8 +66,9 @@ pub struct UnevenRack {
     pub held_possible: usize,
 }
 
-/// The cost of imbalance in each successive round of planning. The first round moves a copy only from a node with too
-/// many to one with too few. The last round accepts a small imbalance where removing it would be expensive.
+/// The cost that the ring planner assigns to imbalance, for each of its successive rounds. The first round moves a copy
+/// only from a node with too many copies to one with too few. The last round accepts a small imbalance where removing
+/// it would be expensive.
 const PRICES: [Price; 4] = [
     Price { held: 600, owned: 300, slack: 15 },
     Price { held: 1200, owned: 400, slack: 20 },
@@ -186,8 +187,8 @@ fn is_much_better(old: Excess, new: Excess) -> bool {
     if old.held > 0 { new.held * 4 <= old.held * 3 } else { new.held == 0 && new.owned * 2 <= old.owned }
 }
 
-/// Gives each joining node its first vnode. Returns false if the plan's current step must end early: no joining node
-/// could get a vnode, so another vnode was moved to make that possible in the next step.
+/// Gives each joining node its first vnode. If no joining node can get one, moves another vnode to make that possible
+/// in the plan's next step. Returns false in that case, because the current step must then end.
 fn admit(draft: &mut Draft) -> bool {
     let pending_connections = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
     for (admitted, newcomer) in pending_connections.collect::<Vec<u16>>().into_iter().enumerate() {
@@ -222,14 +223,15 @@ fn give_one(draft: &mut Draft, heir: impl Fn(&Draft, usize) -> u16) -> bool {
     best.is_some()
 }
 
-/// Moves vnodes as long as that reduces the cost.
+/// Moves vnodes between nodes as long as that reduces the plan's cost, which combines imbalance and moved copies.
 fn balance(draft: &mut Draft, prices: &[Price]) {
     for price in prices {
         while go_around(draft, *price) {}
     }
 }
 
-/// Makes one pass over all vnodes, and moves those whose move reduces the cost. Returns false if none moved.
+/// Makes one pass over all vnodes, and reassigns each one whose move reduces the plan's cost. Returns false if none
+/// moved.
 fn go_around(draft: &mut Draft, price: Price) -> bool {
     let mut emptiest: Vec<u16> = draft.nodes().filter(|node| !draft.leaves(*node) && draft.owned(*node) > 0).collect();
     emptiest.sort_by_cached_key(|node| draft.fill(*node));
@@ -253,8 +255,8 @@ fn go_around(draft: &mut Draft, price: Price) -> bool {
     has_paid
 }
 
-/// The candidates for a vnode's new owner: the emptiest nodes, and the owner of the next vnode, because that move
-/// changes least.
+/// Returns the candidates for a vnode's new owner. They are the emptiest nodes, and the owner of the next vnode on the
+/// ring, because giving the vnode to that node changes the least.
 fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iterator<Item = u16> + use<> {
     let next = (1..draft.owners().len()).map(|ahead| draft.owners()[(vnode + ahead) % draft.owners().len()]);
     let of_rack = emptiest.iter().filter(|node| draft.rack(**node) == draft.rack(owner));
@@ -293,9 +295,8 @@ fn can_spare(draft: &Draft, owner: u16) -> bool {
     draft.leaves(owner) || draft.owned(owner) > 1
 }
 
-/// Yields every vnode once, in a pseudo-random order that varies the remainder of the vnode number. The vnodes that a
-/// node gains are thus spread over the ring, and also over the node's shards, because a vnode's shard is its number
-/// modulo the shard count.
+/// Yields every vnode once, in a pseudo-random order. This spreads the vnodes that a node gains over the ring. It also
+/// spreads them over the node's shards, because a vnode's shard is its number modulo the shard count.
 fn around(vnodes: usize) -> impl Iterator<Item = usize> {
     // A linear congruential generator with a full period when `vnodes` is a power of two, so it yields each vnode once.
     core::iter::successors(Some(0), move |vnode| Some((vnode * 12_829 + 4_001) % vnodes)).take(vnodes)

@@ -12,7 +12,8 @@ impl Token {
         Token(xxhash_rust::xxh3::xxh3_128(routed))
     }
 
-    /// The low 32 bits of the token. A causal context includes them to identify the key that it belongs to.
+    /// The low 32 bits of the token. They are embedded in a causal context to identify the key for which that context
+    /// was issued.
     pub fn low32(self) -> u32 {
         self.0 as u32
     }

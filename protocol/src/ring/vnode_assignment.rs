@@ -18,12 +18,12 @@ use super::{RingNode, VNodeBits};
 /// The nodes of one rack, as indices.
 type Rack = Vec<u16>;
 
-/// A position in the cycle of nodes that repeats around the ring.
+/// A position in the fixed sequence of nodes that is repeated around a new ring to assign the vnodes.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The index of the rack that has this position.
+    /// The index of the rack that fills this position in the repeating sequence of nodes.
     rack: usize,
-    /// The index of this position among the positions of its rack.
+    /// Which of its rack's positions in the repeating sequence of nodes this is, counted from 0.
     member: usize,
 }
 
@@ -44,8 +44,9 @@ pub(super) fn assign_vnodes(bits: VNodeBits, nodes: &[RingNode]) -> Vec<u16> {
         .collect()
 }
 
-/// Returns the node at position `place` in repetition number `cycle` of the node sequence around the ring. Racks rotate
-/// at different rates, so that neighbours vary and a failed node's requests spread over many nodes.
+/// Returns the node at position `place` of the node sequence that repeats around the ring, in repetition number
+/// `cycle`. Each rack rotates its nodes through its positions at a different rate. Neighbours therefore vary, and a
+/// failed node's requests spread over many nodes.
 fn node_at(place: Place, cycle: usize, racks: &[Rack]) -> u16 {
     let rack = &racks[place.rack];
     let change = cycle + cycle / rack.len() * place.rack;

@@ -35,7 +35,7 @@ use crate::planted::{Planted, is_planted};
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
-/// The `id` of a change whose outcome no caller waits for.
+/// The `id` to use for a topology change when no caller waits for its outcome.
 pub const NOBODY: u64 = 0;
 
 /// An action that the topology agreement asks its caller to perform.
@@ -78,7 +78,8 @@ pub struct Agreement {
     changes: u64,
     writing: Option<u64>,
     written: u64,
-    /// Actions deferred until the state is durable, each with the value that the `written` counter must reach first.
+    /// Actions that are deferred until the agreement state is on disk. Each is paired with the number of state
+    /// modifications that must be durable (`written`) before it runs.
     waiting: VecDeque<(u64, AgreementAction)>,
     pending: VecDeque<PendingChange>,
     proposal: Option<Proposal>,
@@ -86,11 +87,11 @@ pub struct Agreement {
     latest: TopologyBallot,
     /// The earliest time at which this node may again ask a peer for a later topology.
     asked_until: Instant,
-    /// True if this node listens at the address that the topology has for it.
+    /// True if this node listens at the address that the topology records for it.
     is_in_place: bool,
 }
 
-/// A change that was requested at this node.
+/// A topology change that was requested at this node and is not decided yet.
 #[derive(Debug)]
 struct PendingChange {
     id: u64,
@@ -98,13 +99,13 @@ struct PendingChange {
     until: Instant,
 }
 
-/// The proposal of this node for the next epoch.
+/// This node's Paxos proposal for the topology of the next epoch.
 #[derive(Debug)]
 struct Proposal {
     ballot: TopologyBallot,
     by: Voters,
-    /// The latest topology that is known to be decided. When all members vote, the voters are this topology's members,
-    /// because a node that joins in a later topology may not know yet that it is a member.
+    /// The latest topology that is known to be decided. In a vote of all members, this topology defines who the members
+    /// are. A node that joins in a later topology cannot be a voter, because it may not know yet that it is a member.
     known: Topology,
     /// The topology that the first pending change applies to.
     base: Topology,
@@ -154,9 +155,9 @@ impl Agreement {
         &self.durable_state.topology
     }
 
-    /// True if this node was removed from the cluster, and so has a topology without users and certificate authorities.
-    /// The node must neither forward nor amend that topology, or the members would lose their users and authorities
-    /// too.
+    /// True if this node was removed from the cluster, so that its topology is stripped of users and certificate
+    /// authorities. The node must neither forward that topology nor propose changes to it, or the members would lose
+    /// their users and authorities too.
     pub fn lacks_secrets(&self) -> bool {
         self.topology().has_keys() && self.topology().member(self.me).is_none()
     }
@@ -186,7 +187,8 @@ impl Agreement {
         !self.pending.is_empty()
     }
 
-    /// Asks `from` for its topology if `epoch`, seen in its message, is later than this node's.
+    /// Handles the topology `epoch` seen in a message from the node `from`. When that epoch is later than this node's,
+    /// requests the newer topology from the sender.
     pub fn notice(&mut self, from: NodeId, epoch: u64, now: Instant, actions: &mut Vec<AgreementAction>) {
         let known = self.durable_state.topology.epoch;
         if known < epoch && self.asked_until <= now {
@@ -293,7 +295,8 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote on `ballot` for `epoch`. Otherwise it may send the reason to the proposer.
+    /// True if this node may vote on `ballot` for `epoch`. For some rejections, it also sends the reason to the
+    /// proposer.
     fn may_vote(
         &mut self,
         from: NodeId,

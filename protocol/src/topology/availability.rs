@@ -19,7 +19,7 @@ pub struct Availability {
     pub spare_nodes: usize,
     /// True if a majority of each key's replicas still answers when any one rack fails.
     pub has_spare_rack: bool,
-    /// The keyspace whose keys lose their majority first.
+    /// The keyspace that would be the first to lose a majority of some key's replicas if more nodes failed.
     pub weakest: Option<String>,
     /// The default consistency levels that cannot be met for some keys.
     pub refused: BTreeSet<RefusedDefault>,
@@ -40,9 +40,9 @@ struct Worst {
     answering: u8,
     /// The number of reachable nodes that are replicas or can store hints in place of a replica.
     standing_in: u8,
-    /// The number of answering replicas beyond a majority.
+    /// How many more replicas answer than a majority requires.
     spare: u8,
-    /// True if a majority still answers without the rack that has the most answering replicas.
+    /// True if a majority of the replicas would still answer after losing the rack with the most answering replicas.
     has_spare_rack: bool,
 }
 

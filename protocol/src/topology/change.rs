@@ -4,6 +4,9 @@
 //! join ──► member that owns nothing ──begin──► keys move ──finish──► owner ──begin, with weight 0──► keys move ──finish──► remove
 //!                                                 ╰──abort──► as before
 //! ```
+//! The diagram shows the life of a member. It joins without owning any keys. A ring change, from `Begin` to `Finish`,
+//! moves keys to it, and `Abort` cancels such a change. To leave, the member gets weight 0 in another ring change, and
+//! is removed once its keys have moved away.
 
 use core::time::Duration;
 
@@ -24,14 +27,14 @@ pub enum Change {
     Join(Member),
     /// Starts moving keys towards the ring `goal`. If keys are already moving, the new goal replaces the old one.
     Begin {
-        /// The epoch in which the goal was planned.
+        /// The topology epoch on which the planned ring is based.
         epoch: u64,
         goal: Goal,
     },
     /// Replaces the current ring with the next one, after all keys have moved. If the goal has another step, that step
     /// begins.
     Finish {
-        /// The epoch in which the keys have moved.
+        /// The topology epoch in which all keys were found to have reached their new replicas.
         epoch: u64,
     },
     /// Aborts the ring change: keys stop moving, and the current ring stays.
@@ -45,7 +48,8 @@ pub enum Change {
         /// The data directories ([`Member::disk`]) of the lost members. A member that has returned with another
         /// directory is not affected.
         disks: Vec<u64>,
-        /// If true, keys with too few copies left are served from the remaining copies.
+        /// If true, the lost members' copies stop counting towards quorums. Keys with too few copies left are then
+        /// served from the remaining copies.
         writes_off: bool,
         /// The nodes that vote on this change: normally the keepers (the regular voters), but all members if too many
         /// keepers are lost.
@@ -56,8 +60,8 @@ pub enum Change {
     Readmit {
         copies: Vec<(u64, u64)>,
     },
-    /// Ends a recovery that members have promised but never completed. The cluster advances to the recovery epoch
-    /// without declaring any member lost.
+    /// Ends an unfinished recovery, a vote of all members on a much higher epoch that got Paxos promises but no
+    /// decision. The cluster advances to that epoch without declaring any member lost.
     EndRecovery {
         epoch: u64,
     },
@@ -76,11 +80,11 @@ pub enum Change {
     },
     /// Frees the names of dropped keyspaces for reuse, once no member has any of their keys.
     FreeNames {
-        /// The epoch in which no member had keys of dropped keyspaces.
+        /// The topology epoch in which all members were found to have no keys of the dropped keyspaces left.
         epoch: u64,
     },
-    /// Starts the next tombstone sweep ([`super::sweeps`]), once all members are settled (fully repaired and without
-    /// hints).
+    /// Starts the next round of tombstone expiry ([`super::sweeps`]). All members must be fully repaired and hold no
+    /// hints.
     Sweep {
         /// The epoch in which all members were found ready for the tombstone sweep.
         epoch: u64,
@@ -120,13 +124,14 @@ pub enum ChangeError {
     /// The member's data directory was declared lost. Its data may be older than what the cluster has since agreed on.
     #[error("the data directory of {name} was declared lost; start the node with an empty directory and --join")]
     GivenUp { name: String },
-    /// The join request is outdated: the member has received yet another data directory in the meantime, which the join
-    /// would replace.
+    /// The request to join with a new data directory is outdated. The member's directory was replaced again while the
+    /// request was pending, and the request would undo that.
     #[error("the data directory of {name} was replaced again while this change was pending")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
-    /// No data directory needs readmission: the topology has all their current IDs.
+    /// No member runs on a copied data directory whose vote must be restored: the topology already records every
+    /// directory's current ID.
     #[error("no member needs to be readmitted: all data directories are already known to the cluster")]
     NobodyToReadmit,
     #[error("there is no member {name}; `rondo status` lists the members")]
@@ -268,7 +273,7 @@ impl Topology {
         Ok(topology)
     }
 
-    /// Sets the goal of the ring, unless the ring already matches it.
+    /// Makes `goal` the target of a ring change, unless the current ring already matches it.
     fn set_out(&mut self, goal: Goal) -> Result<(), ChangeError> {
         self.next = None;
         let (members, keyspaces) = (self.members.len(), self.keyspaces.len());
@@ -457,14 +462,15 @@ fn check_keyspace(keyspace: &Keyspace, replicas: u8) -> Result<(), ChangeError> 
     Ok(())
 }
 
-/// Returns the epoch number for a recovery, in which all members vote instead of the keepers (the regular voters). It
-/// is higher than any epoch that the keepers could still decide alone.
+/// Returns the epoch number for a recovery, in which all members vote because too many regular voters (keepers) are
+/// lost. It is the next multiple of `RECOVERY_EPOCHS` above `known`. The jump keeps it ahead of any epochs that the old
+/// keepers might go on deciding among themselves.
 pub(super) fn recovery_epoch(known: u64) -> u64 {
     (known / RECOVERY_EPOCHS + 1) * RECOVERY_EPOCHS
 }
 
-/// True if `epoch` is a recovery or readmission epoch, which all members decide instead of the keepers (the regular
-/// voters). `known` is the latest decided epoch.
+/// True if all members vote on `epoch`, instead of only the regular voters (keepers). That applies to epochs that
+/// recover from lost keepers or restore the votes of copied data directories. `known` is the latest decided epoch.
 pub(super) fn is_decided_by_members(epoch: u64, known: u64) -> bool {
     [readmission_epoch(known), recovery_epoch(known)].contains(&epoch)
 }

@@ -14,9 +14,9 @@ pub struct Goal {
     pub steps: Vec<Vec<u16>>,
     /// The final weight of each member.
     pub weights: Vec<u16>,
-    /// The new rack of each member. It already applies in the first step.
+    /// The new rack of each member. The new racks apply from the first step of the ring change.
     pub racks: Vec<String>,
-    /// The new replication factor of each keyspace. It already applies in the first step.
+    /// The new replication factor of each keyspace. The new factors apply from the first step of the ring change.
     pub replicas: Vec<u8>,
 }
 

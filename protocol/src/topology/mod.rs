@@ -75,8 +75,8 @@ pub struct Topology {
     /// The names of dropped keyspaces. A name stays here until all members have removed that keyspace's keys.
     pub dropped: Vec<String>,
     pub sweeps: Sweeps,
-    /// The users and their rights. Has the default value unless the members have node keys, because passwords and
-    /// rights are sent only over TLS.
+    /// The users and their rights. They stay at the default value unless the members have TLS keys, because passwords
+    /// and rights are sent only over TLS.
     pub access: Access,
     pub backups: Option<BackupSchedule>,
 }
@@ -85,8 +85,8 @@ pub struct Topology {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LostDisk {
     pub disk: u64,
-    /// True if the directory's copies no longer count: keys with too few copies left are served from the remaining
-    /// ones.
+    /// True if the lost directory's copies no longer count towards quorums. Keys with too few copies left are then
+    /// served from the remaining copies.
     pub is_written_off: bool,
 }
 
@@ -99,7 +99,7 @@ const HAS_KEYS: u8 = 0x80;
 /// not know this flag.
 const HAS_BACKUPS: u8 = 0x40;
 
-/// Encoded as all fields in order. If the members have keys, the keys follow in member order, and then the access
+/// Encoded as all fields in order. If the members have TLS keys, these follow in member order, and then the access
 /// settings. The backup schedule comes last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {

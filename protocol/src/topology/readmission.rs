@@ -1,10 +1,10 @@
-//! Readmission: restores the votes of members that run on copied data directories, when most keepers (voting members)
-//! are among them.
+//! Readmission: restores the votes of members that run on copied data directories. It is needed when most keepers (the
+//! members that vote on topology changes) run on such copies.
 //!
 //! A directory that was copied, restored or moved to another disk gets a new ID. It has no vote until a topology
-//! records that ID, because the original may have made later promises. If this happens to most keepers at the same
-//! time, they cannot decide such a topology. Instead, a majority of the members, including a majority of the keepers,
-//! decides one that records all the new IDs.
+//! records that ID, because the original may have made later Paxos promises. If most keepers lose their vote at the
+//! same time, too few are left to decide such a topology. Instead, a majority of the members, including a majority of
+//! the keepers, decides one that records all the new IDs.
 
 use std::collections::BTreeMap;
 
@@ -25,15 +25,18 @@ pub(super) fn is_copy(disk: u64, other: u64) -> bool {
     disk != other && disk & !COPY_BITS == other & !COPY_BITS
 }
 
-/// Returns the epoch number to use for readmitting copied data directories, when `known` is the latest epoch.
+/// Returns the epoch number for the topology change that restores the votes of copied data directories. `known` is the
+/// latest epoch.
 pub(super) fn readmission_epoch(known: u64) -> u64 {
     (known / READMISSION_EPOCHS + 1) * READMISSION_EPOCHS
 }
 
 impl Topology {
-    /// Returns the copied data directories to readmit, each as its ID in the topology and its current ID. Returns
-    /// `None` if too few members answer, or if most keepers (regular voters) still have a vote and can decide normally.
-    /// `disk` returns the current directory ID of a node that answers.
+    /// Returns the copied data directories whose votes should be restored, each as its ID in the topology and its
+    /// current ID. `disk` returns a node's current directory ID, or `None` if the node does not answer.
+    ///
+    /// Returns `None` if too few members answer. Also returns `None` if most regular voters (keepers) still have their
+    /// vote, because a normal topology change is then enough.
     pub fn copies_to_readmit(&self, disk: impl Fn(NodeId) -> Option<u64>) -> Option<Vec<(u64, u64)>> {
         let there: BTreeMap<NodeId, (u64, u64)> =
             self.present().filter_map(|member| Some((member.id(), (member.disk, disk(member.id())?)))).collect();
@@ -48,8 +51,8 @@ impl Topology {
         (is_needed && is_possible).then(|| copies.collect())
     }
 
-    /// Records the current IDs of the copied data directories, and advances to the next readmission epoch. Directories
-    /// that were declared lost are not readmitted.
+    /// Restores the votes of copied data directories by recording their current IDs, and advances to the next epoch
+    /// reserved for such a change. Directories that were declared lost are skipped.
     pub(super) fn readmit(&mut self, copies: &[(u64, u64)]) -> Result<(), ChangeError> {
         let before = self.epoch - 1;
         let mut is_news = false;

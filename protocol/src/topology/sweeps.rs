@@ -4,15 +4,18 @@
 //! deleted value, and repair copies it back. One comparison of all replicas is not enough either: a hint or a request
 //! in progress can deliver the old value afterwards.
 //!
-//! A *sweep* is an epoch that changes only the times below. A keeper proposes it when the interval has passed, objects
-//! wait to be purged, no keys move, and every member is *settled*. A settled member has compared all its objects with
-//! all other replicas since the last sweep, while none of them was wounded. It keeps no hints and no keys of dropped
-//! keyspaces. Its operations from earlier epochs have ended.
+//! A *sweep* is a topology change that only advances the three times below. A keeper (voting member) proposes it when
+//! the sweep interval has passed and objects wait to be purged. No ring change may be in progress, and every member
+//! must be *settled*. A settled member has compared all its objects with all other replicas since the last sweep, while
+//! none of them was wounded (missing lost data). It keeps no hints and no keys of dropped keyspaces. Its operations
+//! from earlier epochs have ended.
 //!
 //! ```text
 //! a delete ──► latest: everything written from here on has a later time ──► swept: every replica has the tombstone
 //!          ──► horizon: no replica, hint or request has anything older, so the tombstone is removed
 //! ```
+//! `latest`, `swept` and `horizon` are the times of the last three sweeps, newest first. The diagram shows what is
+//! guaranteed as each of them passes the time of a delete.
 //!
 //! Each sweep moves the times one step on, so a tombstone needs three sweeps. After the third, reads treat it as absent
 //! (`ClusterView::is_gone`), and compaction drops it.
@@ -27,8 +30,8 @@
 //!    no synchronised clocks.
 //! 4. A tombstone counts as absent only when the horizon has reached it.
 //! 5. An old copy of a data directory resurrects nothing. A shard that has missed two sweeps marks all its data as
-//!    wounded. Pulls ignore objects up to `swept` from a wounded source, unless the puller is wounded too and knows no
-//!    intact replica.
+//!    wounded. Repair ignores a wounded replica's objects with times up to `swept`, unless the receiving replica is
+//!    wounded too and knows no intact one.
 //!
 //! The simulator's checker `deleted` checks the result of all five: no read returns a version whose tombstone is behind
 //! the horizon, and all tombstones are eventually purged. The planted bugs `HintsHoldUpNoSweep`, `GoneAtFirstSweep` and
@@ -40,18 +43,21 @@ use crate::encoding::fields;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sweep {
     pub epoch: u64,
-    /// The time of the sweep. Nodes that know the sweep write only with later timestamps.
+    /// The time of this round of tombstone expiry (sweep). Once a node has learned of the sweep, it gives its writes
+    /// only later timestamps.
     pub time: Hlc,
 }
 
-/// The last three sweeps; default values where there were none.
+/// The last three sweeps (rounds of tombstone expiry). A field has its default value if there have not been that many
+/// sweeps yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sweeps {
     pub latest: Sweep,
     /// The second-latest tombstone sweep. Every replica that has not lost data has all writes up to this sweep's time,
     /// or newer versions of them.
     pub swept: Sweep,
-    /// The third-latest sweep. Objects that were deleted up to its time count as absent, and may be purged.
+    /// The third-latest sweep (round of tombstone expiry). Objects that were deleted up to its time count as absent,
+    /// and may be purged.
     pub horizon: Sweep,
 }
 

@@ -38,7 +38,7 @@ pub struct Follower {
     epoch: u64,
     keys: BTreeMap<ObjectKey, WatchedKey>,
     streams: Streams,
-    /// The reads without a reply, including those that another read has replaced.
+    /// The key reads that still await a reply, including those that a later read has superseded.
     reads: BTreeMap<FollowerRequestId, (ObjectKey, PeerShard)>,
     last_id: FollowerRequestId,
     events: VecDeque<FollowerEvent>,
@@ -58,8 +58,8 @@ struct Stream {
     position: Bytes,
     /// The request in progress, and when it was sent.
     asked: Option<(FollowerRequestId, Instant)>,
-    /// The epoch of the last reply, and the time at which its request was sent. `None` while a ring change is moving
-    /// the keys.
+    /// The topology epoch of the shard's last reply, and the time at which the request for that reply was sent. `None`
+    /// while a ring change is moving the watched keys.
     answered: Option<(u64, Instant)>,
     failures: Option<Failures>,
 }
@@ -110,8 +110,8 @@ impl Follower {
     }
 
     /// Assigns the watched keys to their replicas in the topology of `epoch`. `copies` is the keyspace's replication
-    /// factor, and `shards` returns a node's number of shards. The stream of requests to a shard keeps its position if
-    /// its keys stay the same.
+    /// factor, and `shards` returns a node's number of shards. If a shard's set of watched keys is unchanged, the
+    /// requests to it continue where they left off.
     pub fn route(&mut self, epoch: u64, ring: &Ring, copies: u8, shards: impl Fn(NodeId) -> NonZeroU16) {
         let mut streams = Streams::new();
         for (key, watched) in &mut self.keys {
@@ -231,7 +231,8 @@ impl Following for Follower {
     }
 }
 
-/// Ends the `CHANGES` request `id`. Returns its shard, its stream and when it was sent; `None` if the stream was replaced.
+/// Ends the `CHANGES` request `id`. Returns the shard that it was sent to, the state of the requests to that shard, and
+/// the time at which it was sent. Returns `None` if that state has since been replaced.
 fn end_request(streams: &mut Streams, id: FollowerRequestId) -> Option<(PeerShard, &mut Stream, Instant)> {
     streams.iter_mut().find_map(|(replica, stream)| {
         let (_, asked_at) = stream.asked.take_if(|(asked, _)| *asked == id)?;

@@ -20,7 +20,8 @@ pub struct ChangesQuery<Filter = ChangesFilter> {
     pub epoch: u64,
     /// How long the shard waits for a change before it sends an empty reply.
     pub wait: Duration,
-    /// The position from the shard's last reply for the same filter. Empty if there was no such reply.
+    /// The opaque token that tells the shard where to resume, taken from its last reply for the same filter. Empty if
+    /// there was no such reply.
     pub position: Bytes,
     pub filter: Filter,
 }
@@ -32,7 +33,8 @@ pub enum ChangesFilter {
     Feed(Box<FeedFilter>),
 }
 
-/// A [`ChangesQuery`] with its requester, as a client connection passes it to the protocol core of the same shard.
+/// A [`ChangesQuery`] together with its requester. A client connection passes it to its own shard's protocol state
+/// machine.
 #[derive(Clone, Debug)]
 pub struct ChangesRequest<Filter = ChangesFilter> {
     /// Identifies the requester; returned with [`crate::Effect::Changes`].
@@ -41,14 +43,15 @@ pub struct ChangesRequest<Filter = ChangesFilter> {
     pub query: ChangesQuery<Filter>,
 }
 
-/// The reply to a [`ChangesQuery`]: the keys that may have changed on the shard since the query's position.
+/// The reply to a [`ChangesQuery`]: the keys that may have changed on the shard since the reply from which the query
+/// resumes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangesReply {
     pub epoch: u64,
     /// True if a ring change is moving one of the requested keys to other replicas. For a feed, true if any ring change
     /// is in progress.
     pub is_moving: bool,
-    /// The opaque position for the next request.
+    /// An opaque token to send with the next request, so that the shard resumes after this reply.
     pub position: Bytes,
     pub notifications: Vec<Notification>,
     /// The feed's status and watermark. `None` unless the request came from a feed.

@@ -6,6 +6,10 @@
 //!          ──WATCH_GET: key───────────────► the replica that sent an unknown digest; reads a majority, writes back
 //!          ◄─state, digest────────────────
 //! ```
+//! The client (the follower) keeps a `CHANGES` request open at each replica. Its position tells the replica where the
+//! previous reply ended. When a reply reports an unknown digest for a key, the client sends `WATCH_GET` to that
+//! replica. The replica reads the key from a majority, and writes the result back before it answers.
+//!
 //! A node keeps no state for a watch between two requests. So a slow client holds no memory and delays no writer.
 //!
 //! Sending values with the notifications would be wrong: one replica's copy may be older than the last event, or may

@@ -5,10 +5,17 @@
 //!   │ ╲──some were, or the position is invalid──► listing: these keys are loaded in turn ────────► replied
 //!   ╰──no right, not a replica, wounded, stopping, too many──► refused
 //! ```
-//! A view change, a data loss or a bulk fill invalidates all positions, and restarts each request in progress.
+//! A request carries a position: the point in the shard's recent writes that the previous reply has reached. If no
+//! watched key was written since, the request waits for such a write or for its deadline. Otherwise the written keys
+//! are loaded and reported, or all keys if the position is invalid. A request is refused if the client lacks the access
+//! right, or if this node is not a replica. It is also refused if the shard has lost data (is wounded), is stopping or
+//! has too many requests.
 //!
-//! These requests are kept outside the core's table of operations, so that thousands of watches of one key take no
-//! capacity from its writers. A reply does not wait until the log is durable. The `WATCH_GET` that follows it does.
+//! A view change, a data loss or a bulk import invalidates all positions, and restarts each request in progress.
+//!
+//! These requests are kept outside the shard's table of operations, so that thousands of watches of one key take no
+//! capacity from its writers. A reply does not wait until the log is durable. The client's subsequent `WATCH_GET` does
+//! wait for that.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -35,8 +42,8 @@ use crate::wire::reply::Refusal;
 /// The digest reported for a local copy that cannot be read. It matches no real state, so the watching client tries to
 /// read the key.
 const DIGEST_UNREADABLE: u64 = u64::MAX;
-/// A watch's deadline is rounded down to a multiple of its wait time divided by this number. Many watches then time out
-/// together, and their empty replies share one send.
+/// The number of steps into which a watch's wait time is divided. The watch's deadline is rounded down to a whole step.
+/// Many watches then time out together, and their empty replies share one network write.
 const WAIT_STEPS: u64 = 16;
 
 type KeysRequest = ChangesRequest<Vec<ObjectKey>>;
@@ -74,7 +81,8 @@ struct OpenRequest {
 #[derive(Debug)]
 enum RequestStage {
     /// The request is loading keys from the store to report their digests. `left` holds the indexes of the keys still
-    /// to load, with the next one last. `position` is the position in the recent writes from before the first load.
+    /// to load, with the next one last. `position` marks the end of the shard's buffer of recent writes as of before
+    /// the first load.
     Listing {
         left: Vec<usize>,
         position: Bytes,
@@ -211,7 +219,8 @@ fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreStat
     })
 }
 
-/// The indexes of the sorted `keys` that were written after `position`; `None` if the position is invalid.
+/// Returns the indexes of the sorted `keys` that were written after `position` in `tail`, the buffer of recent writes.
+/// Returns `None` if the position is invalid.
 fn written_since(tail: &Tail, position: &[u8], keys: &[ObjectKey]) -> Option<Vec<usize>> {
     let written = tail.since(position)?.filter_map(|token| keys.binary_search_by_key(&token, ObjectKey::token).ok());
     Some(written.collect::<BTreeSet<usize>>().into_iter().collect())
@@ -277,8 +286,8 @@ pub(crate) fn end_waits(cx: &mut Context<'_>) {
     }
 }
 
-/// Invalidates the positions of all watches, and restarts the requests in progress. The restart also rechecks their
-/// access rights.
+/// Restarts the watch requests in progress, which also rechecks their access rights. It also invalidates the resume
+/// positions that earlier replies have given to clients.
 pub(crate) fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
     let watches = &mut cx.state.watches;
     watches.tail.reset();
@@ -312,7 +321,7 @@ fn reply(ticket: Ticket, cx: &mut Context<'_>) {
 }
 
 impl OpenRequest {
-    /// The key that a listing request loads next.
+    /// Returns the next key to load from the store, if this watch request is loading its keys to report their digests.
     fn next_key(&self) -> Option<&ObjectKey> {
         let RequestStage::Listing { left, .. } = &self.stage else { return None };
         Some(&self.request.query.filter[*left.last()?])

@@ -13,8 +13,9 @@ use crate::register::RegisterRecord;
 use crate::ring::ObjectKey;
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 
-/// Returns the digest that identifies a stored object in watch notifications. A register is identified by its accepted
-/// ballot only, because replicas with the same record may have made different promises.
+/// Returns the digest that identifies a stored object in watch notifications. For a register, it depends only on the
+/// accepted Paxos ballot. The promised ballot is left out, because it can differ between replicas that hold the same
+/// value.
 pub(crate) fn digest(object: &EncodedObject) -> u64 {
     RegisterRecord::of(object).map_or_else(|| object.digest(), |record| ballot_digest(record.accepted))
 }
@@ -50,8 +51,9 @@ pub(crate) fn reply_of_versions(
     DataReply::Watched { identity, reply: Box::new(reply) }
 }
 
-/// Turns the `reply` to a register get into a reply to `WATCH_GET`, by adding the digests of `record`. The replicas
-/// agree on an expiry before it is reported, so this node's clock never causes a value to be omitted.
+/// Turns the `reply` to a register get into a reply to `WATCH_GET`, by adding the digests of `record`. A register's
+/// value expires only when the replicas agree that it has. This reply therefore never omits a value because of the
+/// local clock.
 pub(crate) fn reply_of_register(record: &RegisterRecord, reply: DataReply, wall: Hlc) -> DataReply {
     let version = ballot_digest(record.written) ^ record.expires_at.unwrap_or_default().0;
     let identity = StateIdentity {
@@ -72,8 +74,8 @@ fn ballot_digest(ballot: Ballot) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Returns the time until `expiry`, or zero if there is no expiry. The time is rounded up, so that it is never zero
-/// otherwise and a read after it finds the value expired.
+/// Returns the time until `expiry`, or zero if there is no expiry. The time is rounded up, so zero always means "no
+/// expiry". Rounding up also ensures that the value has expired once that time has passed.
 fn expires_in(expiry: Option<Hlc>, wall: Hlc) -> Duration {
     expiry.map_or(Duration::ZERO, |expiry| Duration::from_millis(expiry.millis().saturating_sub(wall.millis()) + 1))
 }

@@ -15,7 +15,7 @@ use crate::ring::Token;
 #[derive(Debug)]
 pub(super) struct Tail {
     generation: u64,
-    /// The number of writes in this generation that have already been evicted from `tokens`.
+    /// The number of writes that have been evicted from `tokens` since this buffer was last reset.
     dropped: u64,
     tokens: VecDeque<Token>,
 }
@@ -43,7 +43,7 @@ impl Tail {
         self.tokens.push_back(token);
     }
 
-    /// The position after the latest write.
+    /// Returns the encoded position just after the latest write in this buffer of recent writes.
     pub(super) fn position(&self) -> Bytes {
         let writes = self.dropped + self.tokens.len() as u64;
         [self.generation.to_le_bytes(), writes.to_le_bytes()].concat().into()

@@ -45,7 +45,7 @@ numbered! {
         Get = 1,
         Put = 2,
         Delete = 3,
-        /// Changes of registers.
+        /// Each item of the batch changes a register (a linearizable key).
         Change = 4,
     }
 }

@@ -151,7 +151,8 @@ pub enum ClientReply {
     Hello(Box<ServerHello>),
     /// The reply to `PING`.
     Pong {
-        /// The node's monotonic clock, in which the client expresses its deadlines.
+        /// The current reading of the node's monotonic clock. The client expresses its request deadlines in this
+        /// clock's time.
         clock: Instant,
         echo: Bytes,
     },
@@ -198,7 +199,7 @@ pub enum DataAnswer {
     /// The key has no live version.
     NotFound {
         receipt: Receipt,
-        /// The context of the deleted versions; empty if the key never existed.
+        /// The causal context of the deleted versions; empty if the key never existed.
         context: Bytes,
     },
     /// The put or delete is durable.
@@ -215,9 +216,9 @@ pub enum DataAnswer {
     /// The change was applied to the register, exactly once.
     Changed {
         receipt: Receipt,
-        /// The context of the version that the change has created.
+        /// The causal context of the register version that the change has created.
         context: Bytes,
-        /// If the change added to a number, the resulting sum as decimal digits.
+        /// If the change was an increment of a number, the resulting value as decimal digits.
         sum: Option<Bytes>,
     },
     /// The condition of the change was not met, and the register is unchanged.

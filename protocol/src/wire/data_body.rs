@@ -23,7 +23,7 @@ pub(super) fn options_bytes(options: &RequestOptions) -> usize {
 /// Size of the keyspace name's length prefix at the start of a routed key.
 const ROUTED_PREFIX_BYTES: usize = 2;
 
-/// One item: the request, or why it is refused.
+/// One decoded item of a data request or batch: either a valid request, or the reason why it is refused.
 pub(super) type Item = Result<DataRequest, Refusal>;
 
 /// Appends the request options: `u8 level | u8 quorum | u8 has a time to live | u8 zero | u32 deadline`. If there is a
@@ -72,7 +72,8 @@ pub fn item_bytes(request: &DataRequest) -> usize {
     change_bytes + runs[..count].iter().map(|run| 4 + run.len()).sum::<usize>()
 }
 
-/// Appends the lengths of the byte strings, then the byte strings.
+/// Appends one request item: first the lengths of its byte strings (such as key, context and value), then the byte
+/// strings themselves.
 pub(super) fn append_item(request: &DataRequest, out: &mut Vec<u8>) {
     let (runs, count) = runs(request);
     for run in &runs[..count] {

@@ -129,7 +129,7 @@ pub(super) fn checksum(whole: &[u8]) -> u32 {
     rondo_checksum::crc32c_append(rondo_checksum::crc32c(&whole[..COVERED_BYTES]), &whole[HEADER_BYTES..])
 }
 
-/// The start of an unfinished frame in its buffer.
+/// The offset in the output buffer at which an unfinished frame starts.
 #[derive(Debug)]
 #[must_use = "a frame that is not finished has no length and no checksum"]
 pub struct FrameStart {

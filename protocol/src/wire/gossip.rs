@@ -60,18 +60,18 @@ pub struct NodeState {
     /// The number of virtual nodes in which the node has lost data, and which it does not serve until they are
     /// repaired.
     pub wounded_vnodes: u32,
-    /// The number of pending repair comparisons. Each is a pair of a replica group and another replica, and has not
-    /// been compared since either side was last unreachable.
+    /// The number of pending repair comparisons. One is counted for each replica group and each other replica of it, if
+    /// the two replicas have not compared that group since either was last unreachable.
     pub pairs_behind: u32,
     pub hint_bytes: u64,
-    /// The epoch in which the node has received all data that it needs for the next ring. 0 means that there is no such
-    /// epoch.
+    /// The topology epoch for which the node has received all the data that the ring change assigns to it. 0 means that
+    /// there is no such epoch.
     pub complete: u64,
     /// The epoch in which the node is ready for the next tombstone sweep (see [`crate::topology::sweeps`]). 0 means
     /// that it is not ready.
     pub settled: u64,
-    /// The estimated number of the node's objects that wait to be purged by sweeps, mostly tombstones.
-    /// At least 1 while the node serves a feed.
+    /// The estimated number of the node's objects that wait to be purged, mostly tombstones. It is reported as at least
+    /// 1 while the node serves a change feed.
     pub dead_objects: u64,
     /// The peer shards that this node cannot reach, among those that share virtual nodes with it. At most
     /// [`GOSSIP_SILENT_MAX`] are listed.
@@ -101,16 +101,16 @@ fields!(NodeState: life, disk, epoch, shards, clock_ahead_millis, requests_per_s
 fields!(NodeDetails: admin_addr, troubles, anonymous_clients; redis_addr);
 
 impl Version {
-    /// The version of a member that has not reported yet.
+    /// The version number for the gossip state of a member that has not reported yet.
     pub const NONE: Version = Version(0);
 
-    /// The version of the next report.
+    /// Returns the version number for a member's next gossip state.
     pub fn next(self) -> Version {
         Version(self.0.wrapping_add(1).max(1))
     }
 
-    /// True if this version is later than `other`. The comparison allows for wraparound (RFC 1982), so whatever version
-    /// a peer claims, a later one exists.
+    /// True if this version is later than `other`. The comparison allows for wraparound (RFC 1982). There is thus no
+    /// highest version, and any version that a peer claims can be superseded.
     pub fn is_after(self, other: Version) -> bool {
         self != Version::NONE && (other == Version::NONE || 0 < self.0.wrapping_sub(other.0).cast_signed())
     }
@@ -138,7 +138,7 @@ impl NodeState {
         }
     }
 
-    /// Adds another shard's state to this sum for the node.
+    /// Adds `part`, the state of one shard, to this state, which is the total for the whole node.
     pub fn add(&mut self, part: &NodeState) {
         self.requests_per_second = self.requests_per_second.saturating_add(part.requests_per_second);
         self.in_flight = self.in_flight.saturating_add(part.in_flight);

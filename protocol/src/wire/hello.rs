@@ -20,7 +20,8 @@ use crate::topology::BackupAge;
 use crate::trouble::Troubles;
 
 pub const PROTOCOL_VERSION: u8 = 3;
-/// The oldest supported version. Clients and nodes of different versions work together during an upgrade.
+/// The oldest supported version of the client protocol. Clients and nodes of different versions work together during an
+/// upgrade.
 pub const PROTOCOL_VERSION_MIN: u8 = 1;
 /// The wire value for "any shard".
 const SHARD_ANY: u16 = u16::MAX;
@@ -35,8 +36,9 @@ const MECHANISM_PASSWORD: u8 = 1;
 /// anonymous clients, because the REST port counts its own callers.
 pub const REST_CLIENT_NAME: &str = "rondo-rest";
 
-/// The ALPN protocol name with which a client asks for the certificate that the cluster's authority has signed, even if
-/// the node has a `tls-cert`. Members use it between each other, because they do not know the operator's authority.
+/// The ALPN protocol name with which a client asks a node for its certificate from the cluster's own authority. The
+/// node presents that certificate even if the operator has configured another one (`tls-cert`). Members use this name
+/// with each other, because they do not know the authority that signed the operator's certificate.
 pub const CLUSTER_CERTIFICATE_ALPN: &[u8] = b"rondo-cluster-ca";
 
 /// The first message of a client.
@@ -145,7 +147,8 @@ pub struct ServerHello {
     pub shard: ShardIndex,
     /// The number of shards of the node.
     pub shards: u16,
-    /// The node's monotonic clock, in which the client expresses its deadlines.
+    /// The current reading of the node's monotonic clock. The client expresses its request deadlines in this clock's
+    /// time.
     pub clock: Instant,
     pub limits: Limits,
     pub topology: TopologyReply,

@@ -22,8 +22,8 @@ pub(super) struct ChangePull {
     position: PullPosition,
     /// The token range that is still to be fetched.
     rest: TokenRange,
-    /// The tokens and hashes of the recent local objects at the start of `rest`, and the last token that this list
-    /// covers.
+    /// The recently written local objects that the source replica can skip, each as its token and hash. The list covers
+    /// the tokens from the start of `rest` up to the second element of the pair.
     named: Option<(Vec<(Token, u64)>, Token)>,
 }
 
@@ -48,8 +48,9 @@ impl ChangePull {
         self.named = Some(scan.into_names());
     }
 
-    /// Advances past an answer that ends before `next`, or that covers the whole request if `next` is `None`. Returns
-    /// whether part of the token range remains to be fetched, or `None` if the answer made no progress.
+    /// Removes the tokens that an answer has covered from the range still to be fetched. `next` is the first token not
+    /// covered, or `None` if the whole request was covered. Returns whether any tokens remain, or `None` if the answer
+    /// made no progress.
     fn advance(&mut self, next: Option<Token>) -> Option<bool> {
         let (_, last) = *self.named.as_ref()?;
         match next {
@@ -112,7 +113,8 @@ impl Pull {
         }
     }
 
-    /// The repair position to save once all the pull's merges are durable. `None` if the source provides no cursor.
+    /// Returns the log positions from which the next incremental repair continues, to be saved once all of this pull's
+    /// merges are durable. Returns `None` if the source replica provides no cursor.
     pub(super) fn reached(&self) -> Option<PullPosition> {
         Some(PullPosition { cursor: self.source_state?.cursor?, own: self.own })
     }

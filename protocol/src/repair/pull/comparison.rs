@@ -14,9 +14,9 @@ use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
-/// A Merkle tree node is filled in bulk if the source's object count in it is at least this multiple of the local
-/// count. A ratio is needed because a new replica accepts writes before it receives older objects, so its ranges are
-/// rarely empty.
+/// The threshold for importing a Merkle tree node's objects in bulk instead of merging them: the source replica must
+/// have at least this many times as many objects there as this replica. Requiring an empty range would not work,
+/// because a new replica accepts writes before it receives the older objects.
 const FILL_OVER: u32 = 3;
 
 /// Continues a pull with the result of its scan of the local store.
@@ -47,7 +47,7 @@ pub(in crate::repair) fn surveyed(ticket: Ticket, task: Task, operations: &mut I
     compare(ticket, operations, cx);
 }
 
-/// Handles the source's digests.
+/// Handles the Merkle tree digests that the source replica has sent for a repair pull.
 pub(crate) fn compared(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -69,7 +69,7 @@ pub(crate) fn compared(
     compare(ticket, operations, cx);
 }
 
-/// Compares the digests, if both sides have answered.
+/// Compares the local Merkle tree digests with those of the source replica, once both are available.
 fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     let PullStage::Comparing { parts, own: Some(own), theirs: Some(theirs) } = &mut pull.stage else { return };
@@ -90,9 +90,11 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
-    /// True if the pull should delete old local objects that the source does not have. "Old" means unchanged since the
-    /// second-to-last sweep (round of tombstone expiry). A source without data loss had all objects of that time. If it
-    /// lacks one, that object has since been replaced or purged, and a data loss has resurrected it on this replica.
+    /// True if this repair pull should delete old local objects that the source replica does not have. "Old" means
+    /// unchanged since the second-to-last round of tombstone expiry (sweep).
+    ///
+    /// Every replica without data loss had all objects of that age. If such a replica lacks one now, the object has
+    /// since been replaced or purged. The local copy then exists only because a data loss has brought it back.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
         let placement = cx.state.view.placement(self.task.group);
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
@@ -101,9 +103,11 @@ impl Pull {
         is_wounded && is_judge && is_whole && !is_planted(Planted::DoubtIgnored)
     }
 
-    /// Queues the children of the tree node `part` whose digests differ: small ones for fetching, large ones for
-    /// further comparison. If `may_fill` is true, children that are nearly empty locally are filled in bulk, because
-    /// receiving duplicates costs less than finding the missing objects.
+    /// Queues the children of the Merkle tree node `part` whose digests differ between the two replicas. Small children
+    /// are queued for fetching, and large ones for further comparison.
+    ///
+    /// If `may_fill` is true, children that are nearly empty locally are imported in bulk instead. Receiving a few
+    /// duplicates costs less than finding out which objects are missing.
     fn compare_digests(
         &mut self,
         part: TreeNode,

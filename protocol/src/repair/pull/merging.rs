@@ -1,6 +1,8 @@
-//! Merges the objects that a pull (a repair from another replica) receives, or adds them to the bulk fill of an empty
-//! range. A source that has lost data may hold deleted objects that have reappeared, so its old objects are accepted
-//! only if there is no more reliable source.
+//! Merges the objects that repair fetches from another replica (the source), or collects them for bulk import into an
+//! empty range.
+//!
+//! A source that has lost data may hold deleted objects that have reappeared. Its old objects are therefore accepted
+//! only if no more reliable source is known.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -141,8 +143,8 @@ fn is_of_one(refusal: Refusal) -> bool {
 }
 
 impl Pull {
-    /// The source's log sequence number up to which this pull's incremental phase should have fetched every object, if
-    /// known.
+    /// Returns the position in the source replica's log up to which incremental repair should already have delivered
+    /// every object. Returns `None` if that is unknown.
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
         // A pull in which a write was refused will fail and keep no repair cursor, so it reports no position as
@@ -151,9 +153,11 @@ impl Pull {
         (claims && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
     }
 
-    /// True if this repair pull accepts old objects from its source: those unchanged since the second-last tombstone
-    /// sweep. They are rejected if a data loss may have resurrected them on the source and other replicas are more
-    /// reliable.
+    /// True if this repair pull accepts old objects from its source replica. "Old" means unchanged since the
+    /// second-to-last round of tombstone expiry (sweep).
+    ///
+    /// On a source that has lost data, such objects may be deleted ones that have reappeared. They are then accepted
+    /// only if this replica has lost data too and knows no intact replica.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, rounds, .. } = &cx.state.repair;
         let group = self.task.group;

@@ -1,8 +1,8 @@
-//! The receiver's side of a bulk fill of an empty range: requests pages of stored records and passes them to the store
-//! without decoding them.
+//! The receiver's side of a bulk import into an empty token range. It requests pages of raw stored records from another
+//! replica, and passes them to the store without decoding them.
 //!
-//! The records are validated outside the executor thread ([`crate::repair::RecordCheck`]). They exclude the objects in
-//! the source's memtable, which the comparison after the fill fetches.
+//! The records are validated outside the executor thread ([`crate::repair::RecordCheck`]). Objects in the other
+//! replica's memtable are not included; the comparison that follows the import fetches them.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -15,9 +15,11 @@ use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 
 impl Pull {
-    /// Returns the next token range to request as raw records, or `None` if no range is left or the source must send
-    /// objects instead. Raw records require a source that provides a repair cursor: only such a source supports the
-    /// request and has no objects that must be rejected as too old.
+    /// Returns the next token range to request as raw stored records for a bulk import. Returns `None` if no range is
+    /// left, or if the source replica must send decoded objects instead.
+    ///
+    /// Raw records are requested only from a source that has provided a repair cursor. Only such a source is known to
+    /// support the request, and to have no old objects that would have to be filtered out.
     pub(super) fn next_records(&mut self, bits: VNodeBits) -> Option<TokenRange> {
         self.source_state?.cursor?;
         if self.filling.is_none() {

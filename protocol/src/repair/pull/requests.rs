@@ -34,7 +34,8 @@ pub(super) enum Step {
     Fetch(Vec<Wanted>, u16),
     FetchRecords(TokenRange),
     Settle,
-    /// Ends the repair pull after its bulk fill. The pull runs again once the store has written the imported batch.
+    /// Ends the repair pull after it has fetched the data for a bulk import. The pull runs again once the store has
+    /// written that data.
     Leave,
 }
 
@@ -103,8 +104,8 @@ impl Pull {
         Step::List(named)
     }
 
-    /// Builds the request for the next tree nodes to fill in bulk. A large node is split into children of equal
-    /// estimated size, because only its total is known.
+    /// Builds the request for the next Merkle tree nodes to import in bulk. A large node is split into its children.
+    /// Only the node's total object count is known, so the children are assumed to be equally large.
     fn next_fills(&mut self) -> Step {
         let (mut wanted_nodes, mut objects) = (Vec::new(), 0);
         while objects < FILL_OBJECTS
@@ -135,8 +136,9 @@ impl Pull {
         Wanted { part, known }
     }
 
-    /// Requeues the last `left` of the sorted `wanted_nodes`, which may have more objects. Returns false if the pull
-    /// makes no progress: the source keeps announcing more objects but sends no new ones.
+    /// Requeues the last `left` Merkle tree nodes of the sorted `wanted_nodes`, because the source replica may have
+    /// more objects for them. Returns false if the pull makes no progress: the source keeps announcing more objects but
+    /// sends no new ones.
     pub(super) fn put_back(
         &mut self,
         mut wanted_nodes: Vec<WantedNode>,

@@ -1,4 +1,5 @@
-//! The scheduler's repair cursors, and the frequent incremental pulls that use them.
+//! Incremental repair in the scheduler: stores how far each source replica's log has been merged (the repair cursors),
+//! and schedules frequent pulls of the newer changes.
 
 use super::{PullTask, RepairScheduler};
 use crate::limits::CURSOR_INTERVAL;
@@ -8,13 +9,13 @@ use crate::repair::messages::RepairCursor;
 use crate::ring::ReplicaGroup;
 use crate::ticket::Lsn;
 
-/// The position up to which a replica group was pulled from one source.
+/// The log positions that record how far a replica group has been repaired from one source replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PullPosition {
     /// The position in the source's log up to which all its objects are durably merged into this replica.
     pub(crate) cursor: RepairCursor,
-    /// A position in the local log. The next pull sends the hashes of the local objects written after this position.
-    /// The source can then skip those objects, which it probably also has after `cursor`.
+    /// A position in the local log. The next repair pull sends the hashes of the local objects written after it. The
+    /// source replica has probably received the same writes, and can then leave them out of its answer.
     pub(crate) own: Lsn,
 }
 
@@ -25,7 +26,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Returns the replica group, source replica and repair position of every pair that has a repair cursor.
+    /// Returns the progress of incremental repair: the saved log positions for each replica group and source replica
+    /// that has a cursor.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, PullPosition)> {
         self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.position?)))
     }

@@ -21,9 +21,9 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues pulls because a peer's shard could not report which writes this replica has missed. That shard
-    /// coordinates all keys of its virtual nodes, even keys that it does not replicate, so those virtual nodes are
-    /// pulled from all other replicas. `shards` is the shard count of the peer's node.
+    /// Queues repair pulls after a peer's shard has failed to report which writes this replica missed. That shard may
+    /// have coordinated writes to any key in its virtual nodes, even keys that it does not replicate. All those virtual
+    /// nodes are therefore pulled from every other replica. `shards` is the shard count of the peer's node.
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
@@ -32,20 +32,22 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues pulls of all pairs, because this replica has missed a write in an unknown replica group.
+    /// Queues repair pulls of all replica groups from all their other replicas, because this replica has missed a write
+    /// in an unknown group.
     pub(crate) fn missed_something(&mut self, now: Instant) {
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
     }
 
-    /// Records that `peer` coordinates a change of a register that it does not replicate. It may do so in any replica
-    /// group of its virtual nodes.
+    /// Records that `peer` is coordinating a change of a register without being one of its replicas. Such a peer may
+    /// coordinate changes in any replica group of its shard's virtual nodes.
     pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
         self.outside_coordinators.insert(peer);
     }
 
-    /// Handles a peer's shard becoming unreachable. The peer's last writes may have reached only other replicas, and it
-    /// may never report that. So the groups that it coordinated are pulled from the other replicas after
-    /// [`COMPARE_AFTER_LOSS`], when those writes have arrived there.
+    /// Schedules repair after a peer's shard becomes unreachable. The last writes that the peer coordinated may have
+    /// missed this replica, and the peer may never report that. The replica groups that it coordinated are therefore
+    /// pulled from the other replicas. The pulls start after [`COMPARE_AFTER_LOSS`], so that those writes have time to
+    /// arrive there.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         let is_outside = self.outside_coordinators.remove(&peer);
         let is_coordinated =

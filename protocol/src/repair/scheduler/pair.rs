@@ -9,16 +9,16 @@ use crate::ring::ReplicaGroup;
 pub(super) struct Pair {
     pub(super) group: ReplicaGroup,
     pub(super) source: NodeId,
-    /// True if a pull from this source has succeeded, and this replica has not restarted or possibly missed writes
-    /// since.
+    /// True if a repair pull from this source replica has succeeded. Reset when this replica restarts or may have
+    /// missed writes.
     pub(super) is_pulled: bool,
-    /// True if the group was pulled while the source had no lost data. Reset by each tombstone sweep and each change of
-    /// replicas.
+    /// True if the replica group was repaired from this source at a time when the source was not missing lost data.
+    /// Reset by each round of tombstone expiry (sweep) and each change of replicas.
     pub(super) is_heard_whole: bool,
     /// True if the group is wounded (has lost data locally) and must still be pulled from this source.
     pub(super) is_owed: bool,
-    /// If set, this replica's voting on the group's registers is suspended. It resumes when a pull that began at this
-    /// time or later has ended.
+    /// If set, this replica does not vote on the replica group's registers. The suspension is lifted by the end of a
+    /// repair pull that started at or after this time.
     pub(super) mute_until: Option<Instant>,
     /// True if an operator has requested a full comparison that is still pending.
     pub(super) is_asked: bool,
@@ -27,7 +27,8 @@ pub(super) struct Pair {
     pub(super) is_running: bool,
     /// True if the pull is delayed because the group was being pulled from another source.
     pub(super) is_waiting: bool,
-    /// True if the last pull filled empty ranges in bulk, so the next pull must merge.
+    /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
+    /// by one.
     pub(super) is_filled: bool,
     pub(super) patience: u8,
     pub(super) position: Option<PullPosition>,
@@ -45,9 +46,10 @@ pub(crate) struct Tally {
     /// The number of (replica group, source) pairs that must be pulled before this replica votes on their registers
     /// again.
     pub(crate) mute: usize,
-    /// The number of pairs counted in `behind` whose source is unreachable.
+    /// The number of (replica group, source) pairs that need a repair pull but whose source replica is unreachable.
+    /// They are also counted in `behind`.
     pub(crate) put_off: usize,
-    /// The number of pairs with a pending comparison that an operator has requested.
+    /// The number of (replica group, source) pairs with a pending comparison that an operator has requested.
     pub(crate) asked: usize,
     /// The number of (replica group, source) pairs that have a repair cursor.
     pub(crate) cursors: usize,

@@ -1,4 +1,5 @@
-//! The source's side of a bulk fill: passes pages of stored records from the store to the peer without decoding them.
+//! The sender's side of a bulk import: passes pages of raw records from the local store to a peer without decoding
+//! them.
 
 use bytes::Bytes;
 
@@ -11,7 +12,7 @@ use crate::repair::messages::RecordPage;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Ticket;
 
-/// A peer's request for a page of bulk fill records, while it is being served.
+/// The state of a peer's request for a page of raw stored records, which the peer will import in bulk.
 #[derive(Debug)]
 pub(crate) struct RecordExport {
     tokens: TokenRange,
@@ -52,8 +53,8 @@ impl StoreScan {
     }
 }
 
-/// Handles the records that the store has read for a peer's bulk fill. `next` is the first token that the records do
-/// not cover.
+/// Handles the raw records that the store has read for a peer's bulk import. `next` is the first token that the records
+/// do not cover.
 pub(crate) fn exported(
     ticket: Ticket,
     (records, next): (Bytes, Option<Token>),

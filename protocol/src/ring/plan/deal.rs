@@ -1,8 +1,10 @@
 //! Makes the initial assignment of vnodes for a new ring, before the ring is balanced.
 //!
 //! In each round every node gets one vnode, in a different order each time. So a node has varying neighbours, and if it
-//! fails, its requests spread over many other nodes. Shards are assigned vnodes by the remainder of the vnode number.
-//! To load them equally, each vnode goes to a node that has few vnodes with the same remainder.
+//! fails, its requests spread over many other nodes.
+//!
+//! Within a node, a vnode's shard is its number modulo the shard count. To load the shards equally, each vnode goes to
+//! a node that has few vnodes whose numbers leave the same remainder.
 
 use super::draft::REMAINDERS;
 use crate::ring::VNodeBits;

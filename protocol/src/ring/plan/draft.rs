@@ -14,8 +14,8 @@ const NOBODY: u16 = u16::MAX;
 /// The planner spreads each node's vnode numbers evenly modulo this number. A vnode's shard is its number modulo the
 /// shard count, so this loads the shards evenly for every shard count that divides this number.
 pub(super) const REMAINDERS: usize = 48;
-/// The penalty for giving a node yet another vnode whose number has the same remainder as many of its others. Such
-/// vnodes land on the same shard, which loads the shards unevenly.
+/// The planner's penalty for loading a node's shards unevenly. It applies when a node gains a vnode whose number has
+/// the same remainder, modulo `REMAINDERS`, as many of the node's other vnodes. Such vnodes land on the same shard.
 const CROWD: i64 = UNIT / 2;
 
 /// The first N nodes found when walking the ring forwards from a vnode, where N is the replication factor. The
@@ -27,19 +27,21 @@ struct Met {
     racks: Row,
 }
 
-/// The cost parameters for imbalance, in thousandths like all costs. Moving one copy costs [`UNIT`].
+/// The costs that the ring planner assigns to imbalance. All costs are in thousandths of the cost of moving one copy,
+/// which is [`UNIT`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Price {
-    /// The cost per vnode copy by which a node is above or below its quota.
+    /// The cost of each vnode copy that a node stores above or below its target number.
     pub(super) held: i64,
-    /// The cost per owned vnode by which a node is above or below its quota.
+    /// The cost of each vnode that a node owns above or below its target number.
     pub(super) owned: i64,
     /// The tolerated deviation from a node's quota of copies, in thousandths of the quota. The tolerance for owned
     /// vnodes is twice as large.
     pub(super) slack: i64,
 }
 
-/// The deviation of a node from its quotas beyond the tolerance, in [`UNIT`]s.
+/// How far a node is from its target numbers of stored copies and owned vnodes, after subtracting the tolerance. One
+/// copy or vnode counts as one [`UNIT`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Excess {
     pub(super) held: i64,
@@ -122,7 +124,7 @@ impl Draft {
         self.owned[usize::from(node)]
     }
 
-    /// True if the node is to own no vnodes.
+    /// True if the node should own no vnodes when the plan is complete.
     pub(super) fn leaves(&self, node: u16) -> bool {
         self.quotas[usize::from(node)].owned == 0
     }
@@ -145,13 +147,14 @@ impl Draft {
         Excess { held, owned: beyond(self.owned(node) * UNIT - quota.owned, vnodes_slack(quota, price)) }
     }
 
-    /// The tolerated deviation from a node's quota of copies. Owning one more vnode adds about N copies, so the
-    /// tolerance is at least N/2.
+    /// The tolerated deviation from a node's target number of copies. It is at least half the replication factor N,
+    /// because owning one more vnode adds about N copies.
     fn copies_slack(&self, quota: Quota, price: Price) -> i64 {
         (quota.held * price.slack / UNIT).max(self.copies as i64 * UNIT / 2)
     }
 
-    /// The part of the ring's cost that is due to one node.
+    /// Returns one node's contribution to the total cost that the ring planner minimises, if the node replicates `held`
+    /// vnodes and owns `owned` vnodes.
     fn cost(&self, node: u16, held: i64, owned: i64, price: Price) -> i64 {
         let quota = self.quotas[usize::from(node)];
         if quota.owned == 0 {
@@ -182,7 +185,8 @@ impl Draft {
     }
 
     /// Returns the cost of uneven shard load when `node` gains (`change` is 1) or loses (`change` is -1) `vnode`. The
-    /// cost grows with the number of the node's other vnodes whose numbers have the same remainder.
+    /// cost grows with the number of the node's vnodes that land on the same shard, as judged by their numbers modulo
+    /// `REMAINDERS`.
     fn crowd(&self, vnode: usize, node: u16, change: i64) -> i64 {
         let others = i64::from(self.remainders[usize::from(node)][vnode % REMAINDERS]) * 2 + change;
         others * REMAINDERS as i64 * CROWD * UNIT / self.quotas[usize::from(node)].owned.max(UNIT) / 2
@@ -229,8 +233,9 @@ impl Draft {
         }
     }
 
-    /// Returns the vnodes whose forward walk around the ring would find different nodes if `owner` got `vnode`. Each
-    /// comes with the nodes that its walk would then find.
+    /// Returns the vnodes that would be affected if `owner` got `vnode`. A vnode's replicas are found by walking the
+    /// ring forwards from it, and it is affected if that walk would find different nodes. Each vnode is returned with
+    /// the nodes that its walk would then find.
     fn walks_changed(&self, vnode: usize, owner: u16) -> impl Iterator<Item = (usize, Met)> {
         let vnodes = self.owners.len();
         let mut met = self.met_behind(vnode, owner);
@@ -242,8 +247,8 @@ impl Draft {
         walks.take_while(|(vnode, met)| *met != self.met[*vnode])
     }
 
-    /// Returns the nodes that a walk around the ring would find, starting just after `vnode`, if `owner` got `vnode`.
-    /// That walk reaches `vnode` last, so only the end of the result depends on the owner.
+    /// Returns the nodes that a forward walk around the ring would find if `owner` got `vnode`. The walk starts just
+    /// after `vnode` and reaches it last, so only the end of the result depends on `owner`.
     fn met_behind(&self, vnode: usize, owner: u16) -> Met {
         let mut met = self.met[(vnode + 1) % self.owners.len()];
         let (old, old_rack, rack) = (self.owners[vnode], self.rack(self.owners[vnode]), self.rack(owner));

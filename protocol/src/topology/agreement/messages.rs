@@ -17,12 +17,12 @@ pub struct TopologyBallot {
     pub life: u64,
 }
 
-/// A node's Paxos acceptor state. It holds either the vote of a keeper (regular voter) on the next epoch, or the vote
-/// of any member on a recovery epoch.
+/// A node's Paxos acceptor state for topology changes. Normally it is the vote of a keeper (a designated voting member)
+/// on the next epoch. In a recovery from the loss of most keepers, all members vote, and it is this member's vote.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopologyVote {
-    /// The recovery epoch that this vote is for, or 0 for a normal vote. A recovery epoch is decided by all members
-    /// instead of the keepers (the regular voters).
+    /// The epoch being voted on in a recovery, or 0 for a normal vote. In a recovery, all members vote, because too
+    /// many of the regular voters are lost.
     pub recovery: u64,
     /// The highest ballot promised. Lower ballots are refused.
     pub promised: TopologyBallot,
@@ -52,17 +52,18 @@ impl DurableState {
         DurableState { disk, replaces, topology, vote: TopologyVote::default() }
     }
 
-    /// Creates the agreement state for a copied data directory. `kept` is the state found in the copy, and `topology`
-    /// is the latest topology. The copy gets a new ID that shows which directory was copied. Promises and accepted
-    /// proposals are kept, because they count if the members give the copy a vote.
+    /// Creates the topology agreement state for a data directory that is a copy of another one. `kept` is the state
+    /// found in the copy, and `topology` is the latest topology. The copy gets a new directory ID, derived from the
+    /// original's. Its Paxos promises and accepted proposals are kept, because they apply again if the members restore
+    /// the copy's vote.
     pub fn of_copy(kept: DurableState, drawn: u64, name: &str, topology: Topology) -> DurableState {
         let disk = number_of_copy(kept.disk, drawn);
         let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { TopologyVote::default() };
         DurableState { vote, ..DurableState::new(disk, name, topology) }
     }
 
-    /// True if the topology records a data directory for the node `name` that is neither this directory nor its
-    /// predecessor. The members may then have decided many changes without this directory.
+    /// True if another data directory has taken over as the node `name`: the topology records neither this directory
+    /// nor the one that it replaces. The members may then have decided many changes without this directory.
     pub fn has_successor(&self, name: &str) -> bool {
         self.topology.named(name).is_some_and(|own| ![self.disk, self.replaces].contains(&own.disk))
     }

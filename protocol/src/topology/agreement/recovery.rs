@@ -1,10 +1,12 @@
-//! Recovery: all members decide an epoch instead of the keepers (the regular voters). It is used when most keepers are
-//! permanently lost or run on copies of their data directories.
+//! Recovery of the topology agreement: all members decide an epoch instead of the keepers (the regular voters). It is
+//! used when most keepers are permanently lost or run on copies of their data directories.
 //!
-//! The members decide an epoch with a much higher number. A majority of the keepers must take part, or all keepers that
-//! are left. A member that has promised this epoch accepts no earlier one, so a keeper that was declared lost cannot
-//! decide anything if it comes back. Each member reports the latest earlier topology that it knows, and the members
-//! continue from the latest of these.
+//! The members decide an epoch with a much higher number than the current one. The voters must include a majority of
+//! the keepers, or all surviving keepers. A member that has made a Paxos promise for this epoch accepts no earlier
+//! epoch. A keeper that was declared lost therefore cannot get anything decided if it comes back.
+//!
+//! Each member reports the latest topology that it knows from before the recovery. The new topology is based on the
+//! latest of these.
 
 use super::{Agreement, AgreementAction, NOBODY, Proposal, TopologyBallot};
 use crate::node::NodeId;
@@ -25,24 +27,28 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote on readmitting copied data directories, including its own. It must run on a copy of
-    /// the directory recorded for `own`, and at the recorded address. If it runs at another address, the original
-    /// cluster may still be running, and must not learn a later epoch from its copy.
+    /// True if this node may vote on restoring the voting rights of copied data directories, including its own. `own`
+    /// is this node's entry in the topology. The node must run on a copy of the directory in that entry, and at the
+    /// address in that entry.
+    ///
+    /// At another address, the node may belong to a clone of a cluster that is still running. The original cluster must
+    /// not learn a later epoch from its clone.
     pub(super) fn may_be_readmitted(&self, own: &Member) -> bool {
         self.is_in_place && is_copy(self.durable_state.disk, own.disk)
     }
 
-    /// The recovery epoch that this node has promised. Earlier epochs are neither voted on nor adopted.
+    /// Returns the epoch of the recovery (a vote of all members) for which this node has made a Paxos promise. The node
+    /// neither votes on nor adopts earlier epochs.
     pub(super) fn promised_recovery(&self) -> u64 {
         if is_planted(Planted::LostKeepersDecide) { 0 } else { self.durable_state.vote.recovery }
     }
 
-    /// Proposes to end an unfinished recovery. Called when another node is seen deciding epochs below the recovery
-    /// epoch that this member has promised.
+    /// Proposes to end an unfinished recovery (a vote of all members on a much higher epoch). Called when this member
+    /// has made a Paxos promise for that epoch, but sees another node deciding lower epochs.
     ///
-    /// In that case either this member was declared lost, or the recovery's proposer has stopped. The other members
-    /// would continue without this member. So it completes the recovery, or makes all members continue from the
-    /// promised epoch.
+    /// In that case either this member was declared lost, or the recovery's proposer has stopped. The promise forbids
+    /// the lower epochs, so the other members would continue without this one. The proposal either completes the
+    /// recovery, or moves all members to the promised epoch.
     pub(super) fn end_recovery(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let change = Change::EndRecovery { epoch: self.promised_recovery() };
         if self.pending.iter().all(|change| change.change.by() == Voters::Keepers) {
@@ -69,9 +75,9 @@ impl Agreement {
         }
     }
 
-    /// True if enough voters have agreed to the proposal. In a recovery they must include a majority of the keepers
-    /// (the regular voters) or all surviving keepers. This ensures that every decision in which those keepers took part
-    /// is known.
+    /// True if enough voters have agreed to the proposed topology. In a recovery, where all members vote, they must
+    /// include a majority of the keepers (the regular voters) or all surviving keepers. The proposer then learns of
+    /// every earlier decision in which those keepers took part.
     pub(super) fn is_enough(&self) -> bool {
         let Some(Proposal { by, known, base, heard, .. }) = &self.proposal else { return false };
         let voters = self.voters();

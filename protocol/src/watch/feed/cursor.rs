@@ -24,7 +24,7 @@ const DIGITS_MAX: usize = 2 * (45 + 12 * FEED_CURSOR_BEHIND_MAX + CHECKSUM_BYTES
 pub struct FeedCursor {
     version: u8,
     cluster_id: u64,
-    /// The hash of the [`FeedSelection`].
+    /// The hash of the [`FeedSelection`], the set of keys that the feed covers.
     selection: u64,
     pub(super) floor: Watermark,
     /// The watermark (time up to which changes are delivered) shared by all members that are not listed in `behind`.
@@ -49,8 +49,9 @@ pub enum CursorError {
 }
 
 impl FeedCursor {
-    /// Creates a feed cursor from each member's watermark in `times`. Most members share one watermark, but a few that
-    /// are far behind keep their own. An unreachable member thus does not make all others repeat their changes.
+    /// Creates a feed cursor from `times`, which holds each member's watermark (the time up to which its changes are
+    /// delivered). To stay small, the cursor stores one watermark for most members, and separate ones for a few that
+    /// are far behind. An unreachable member thus does not make all others repeat their changes on resume.
     pub(super) fn new(
         (cluster_id, selection): (u64, &FeedSelection),
         floor: Watermark,

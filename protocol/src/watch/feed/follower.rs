@@ -5,6 +5,10 @@
 //!                                ▲                                                  │                    │  ▲
 //!                                ╰──────────────Reset: a shard reports `Expired`────┴────────────────────╯  ╰──with a cursor
 //! ```
+//! A feed without a cursor first asks each shard for a start time (its watermark). It then lists the existing keys, and
+//! from then on follows the changes. A feed with a cursor follows the changes right away. If a shard reports that the
+//! cursor has expired, the feed starts over. `Reset` and `Loaded` are the events that the consumer receives.
+//!
 //! The follower keeps one `stream` of changes open at each shard of each member, and a second one while it lists the
 //! existing keys. `reads` fetches the state of each key that the streams report. [`Following`] describes the contract
 //! with the code that sends the requests.
@@ -98,7 +102,7 @@ struct Routed {
 /// Why a follower cannot use a topology.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RouteError {
-    /// The resume cursor does not fit this cluster or selection of keys, so the feed cannot continue.
+    /// The cursor to resume from belongs to another cluster or another selection of keys, so the feed cannot continue.
     Cursor(CursorError),
     /// The topology is older than the feed's cursor. Retry with a newer topology.
     Outdated,
@@ -222,8 +226,8 @@ impl FeedFollower {
         Some(FeedFollowerEvent::Progress { cursor: self.cursor(), current: self.current })
     }
 
-    /// The number of members that the feed can do without, while still hearing from some replica in every majority of
-    /// each key's replicas.
+    /// The number of members that the feed can do without. Any majority of a key's replicas then still includes a
+    /// member that the feed hears from.
     fn tolerated(&self) -> usize {
         usize::from(self.routed.copies / 2)
     }
@@ -240,8 +244,8 @@ impl FeedFollower {
         least
     }
 
-    /// True if every stream either satisfies `is_done` or is failing, and the failing streams belong to no more members
-    /// than the feed can tolerate.
+    /// True if the feed has heard from enough shards. Each shard's stream of changes must either satisfy `is_done` or
+    /// be failing. The failing streams may belong to only as many members as the feed can do without.
     fn have_enough(&self, is_listing: bool, is_done: impl Fn(&FeedStream) -> bool) -> bool {
         let mut open = self.streams.iter().filter(|(id, stream)| id.is_listing == is_listing && !is_done(stream));
         open.all(|(id, stream)| stream.failures.or(self.reads.failures_of(*id)).is_some())
@@ -266,8 +270,8 @@ impl FeedFollower {
         (self.memory_bytes / 4 / self.streams.len().max(1)).clamp(FEED_REPLY_BYTES_MIN, FEED_REPLY_BYTES_MAX)
     }
 
-    /// Ends the feed's starting stage once enough shards have reported a watermark (their start time). The remaining
-    /// shards start at the earliest of these watermarks.
+    /// Ends the feed's starting stage once enough shards have reported the time from which they deliver changes (their
+    /// watermark). The shards that have not answered start from the earliest reported time.
     fn finish_start(&mut self) {
         let FeedStage::Starting { lists } = self.stage else { return };
         let watermarks = || self.streams.values().filter_map(|stream| stream.done.watermark);
@@ -295,8 +299,8 @@ impl FeedFollower {
         self.events.push_back(FeedFollowerEvent::Reset);
     }
 
-    /// Advances the stream past the replies whose changed keys have all been read. Also advances the floor, the
-    /// watermark that all streams have reached.
+    /// Advances one shard's stream of changes past the replies whose changed keys have all been read. Also advances the
+    /// feed's floor: the time up to which all streams have delivered their changes.
     fn advance(&mut self, id: StreamId) {
         if !self.streams.get_mut(&id).is_some_and(FeedStream::advance) || id.is_listing {
             return;

@@ -22,8 +22,8 @@ pub struct FeedSelection {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedFilter {
     pub selection: FeedSelection,
-    /// The node that the client intends to reach; `shard` and `shards` give the intended shard and the node's shard
-    /// count. Any other shard refuses the request, because the client would miss keys.
+    /// The node that the client intends to reach. `shard` and `shards` give the intended shard and the node's shard
+    /// count. If the request arrives at a different shard, it is refused, because the client would otherwise miss keys.
     pub node: NodeId,
     pub shard: u16,
     pub shards: NonZeroU16,
@@ -35,19 +35,20 @@ pub struct FeedFilter {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FeedStart {
-    /// Asks for no keys, only for the shard's current position and watermark (the time from which the feed continues).
+    /// Starts the feed at the present. The shard returns no keys, only its current resume position and watermark (the
+    /// time from which the feed continues).
     Now,
     /// Asks for a listing of all keys that have a value, without their digests.
     Listing,
-    /// Asks for the keys stored after the request's position. If that position is invalid, asks for the keys stored
-    /// after the watermark (a time) instead.
+    /// Asks for the keys stored since the previous reply, which the request's opaque resume position identifies. If
+    /// that position is no longer valid, asks for the keys stored after the given watermark (a time) instead.
     After(FeedResume),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FeedResume {
     pub watermark: Watermark,
-    /// The time of the feed's floor: the watermark that all members have reached. See invariant 4 of [`super`].
+    /// The time up to which the feed has received the changes of all members. See invariant 4 of [`super`].
     pub floor: Hlc,
 }
 

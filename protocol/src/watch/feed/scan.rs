@@ -1,8 +1,9 @@
-//! Serves a feed request from the store: either a listing of keys, or the changes after a watermark (an arrival time).
+//! Serves a change feed request from the store: either a listing of keys, or the changes that arrived after a given
+//! time.
 //!
-//! Each request reads one page. The position in the request holds the progress, so a scan survives restarts of the
-//! shard. A write to a range that the scan has already passed is found in the tail (the buffer of recent writes) or by
-//! the next scan. Both continue from the time of the first page.
+//! Each request reads one page. The request carries the scan's progress, so a scan survives restarts of the shard. A
+//! write may go to a range that the scan has already passed. It is not lost, because after the scan the feed continues
+//! from the time of the first page. The write is then found in the buffer of recent writes, or by another scan.
 
 use super::serve::{self, FeedPosition, FeedRequest, Page};
 use super::tail::TailPosition;
@@ -26,8 +27,9 @@ use crate::wire::reply::Refusal;
 pub(super) struct ScanPosition {
     /// The first token that is still to be read.
     next: Token,
-    /// The end of the tail (the buffer of recent writes) just before the scan read its first page. `watermark` is from
-    /// the same moment. The feed continues from both after the scan.
+    /// The end of the shard's buffer of recent writes, just before the scan read its first page. `watermark` holds the
+    /// time of the same moment. After the scan, the feed continues from that moment, so it misses no write made during
+    /// the scan.
     tail: TailPosition,
     watermark: Hlc,
 }
@@ -54,7 +56,8 @@ enum Method {
     Names,
     /// Reads the digests of the objects written after this log sequence number.
     After(Lsn),
-    /// Reads all objects, to find those that are newer than the tombstone purge horizon.
+    /// Reads all objects of the virtual node, and reports those that are newer than the purge horizon (the time up to
+    /// which tombstones may be purged).
     Recent,
 }
 
@@ -149,8 +152,9 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
     }
 }
 
-/// Replies with the last page of a scan. Only a listing is marked complete, because a scan of changes continues in the
-/// tail (the buffer of recent writes).
+/// Replies to a feed request with the last page of a store scan. For a listing of keys, the reply is marked complete.
+/// For a scan of changes it is not, because the writes made during the scan still have to be sent from the in-memory
+/// buffer.
 fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
     if is_planted(Planted::WatermarkAtScanEnd) {
         (position.tail, position.watermark) = (cx.state.feeds.tail.end(), serve::watermark(cx));

@@ -7,6 +7,11 @@
 //!   │  ╲──a listing, or the position is invalid──► one page of a scan─────────────────────► replied
 //!   ╰──no right, another epoch or shard, wounded, stopping, too many──► refused
 //! ```
+//! A request carries the position in the tail that the previous reply has reached. If matching keys were written since,
+//! the shard replies immediately. Otherwise the request waits for such a write or for its deadline. A listing, or a
+//! request with an invalid position, is answered from the store. A request is refused if the client lacks the access
+//! right, or if the request is meant for another epoch or shard. It is also refused if the shard has lost data (is
+//! wounded), is stopping or has too many requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +61,7 @@ pub(crate) struct Feeds {
     prefixes: BTreeMap<usize, BTreeSet<(u64, u32)>>,
     /// The deadlines of the waiting requests, each with the request's slot in `waiting`.
     wait_ends: BTreeSet<(Instant, u32)>,
-    /// The waiting requests for which a key was written during the current event.
+    /// The waiting feed requests that match a key written during the current event.
     notified: Vec<Ticket>,
     /// The number of scans in progress.
     pub(super) scans: usize,
@@ -73,7 +78,8 @@ struct WaitingRequest {
     notified_at: Option<TailPosition>,
 }
 
-/// The decoded form of the position that feed requests and replies carry. It is opaque to clients.
+/// The point in a shard's changes from which a feed continues. Feed requests and replies carry it in an encoded form
+/// that is opaque to clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FeedPosition {
     Tail(TailPosition),
@@ -150,8 +156,8 @@ impl Feeds {
         wait.into_iter().chain(self.lag.map(|(_, until)| until)).min()
     }
 
-    /// True if there is capacity for another waiting request. New feeds get a lower limit, which reserves capacity for
-    /// established feeds that are between two requests.
+    /// True if the shard has capacity for another waiting feed request. New feeds get a lower limit. This reserves
+    /// capacity for established feeds, so that their next request is not refused.
     fn has_capacity(&self, filter: &FeedFilter) -> bool {
         let bytes_max =
             if filter.start == FeedStart::Now { FEED_WAITING_BYTES_MAX / 8 * 7 } else { FEED_WAITING_BYTES_MAX };
@@ -168,7 +174,8 @@ impl Feeds {
         self.wait_ends.insert((until, slot));
     }
 
-    /// Removes a waiting request, and returns it with the position from which it is to be answered.
+    /// Removes a waiting feed request. Returns it with the position in the buffer of recent writes at which its reply
+    /// must start.
     fn remove(&mut self, ticket: Ticket) -> Option<(FeedRequest, TailPosition)> {
         let WaitingRequest { request, until, notified_at } = self.waiting.remove(ticket)?;
         let selection = &request.query.filter.selection;
@@ -253,21 +260,22 @@ fn durable_bound(cx: &Context<'_>) -> Hlc {
     if is_planted(Planted::WatermarkNotDurable) { cx.now.wall } else { cx.state.clock.bound() }
 }
 
-/// True if the clock's durable upper bound should be raised. That is the case if the bound is so old that a feed's
-/// watermark would be stale, and the disk accepts writes.
+/// True if the shard should persist a new upper limit for its clock's timestamps. The progress time (watermark)
+/// reported to feeds cannot exceed the persisted limit, so it goes stale when that limit is old. Always false while the
+/// disk accepts no writes.
 fn lacks_bound(cx: &Context<'_>) -> bool {
     let is_stale = durable_bound(cx).plus(FEED_WATERMARK_STALE_AFTER) < cx.now.wall;
     is_stale && cx.state.durability.check_append(false).is_ok()
 }
 
-/// Returns a watermark: a time up to which the log records so far cover all arrivals at this shard. Returns 0 if this
-/// node's clock cannot be trusted.
+/// Returns the shard's current watermark for change feeds: a time such that every write that arrived by then is already
+/// in the log. Returns 0 if this node's clock cannot be trusted.
 pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
     cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
     if cx.state.clock_skew.is_ours_off(cx.now) { Hlc(0) } else { cx.now.wall.min(durable_bound(cx)) }
 }
 
-/// Replies to the requests for which a key was written during the current event.
+/// Replies to the waiting feed requests that match a key written during the current event.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(ticket) = cx.state.feeds.notified.pop() {

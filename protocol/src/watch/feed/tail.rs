@@ -9,7 +9,7 @@ use crate::ring::ObjectKey;
 
 #[derive(Debug)]
 pub(super) struct FeedTail {
-    /// The position just before the oldest entry of `writes`.
+    /// The position of the start of this buffer of recent writes, just before the oldest entry of `writes`.
     first: TailPosition,
     writes: VecDeque<(ObjectKey, u64)>,
     bytes: usize,
@@ -20,7 +20,7 @@ pub(super) struct FeedTail {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TailPosition {
     pub(super) generation: u64,
-    /// The number of writes before this position in its generation.
+    /// The number of writes that the buffer of recent writes had recorded at this point, counted from its last reset.
     pub(super) writes: u64,
 }
 
@@ -52,12 +52,13 @@ impl FeedTail {
         self.writes.push_back((key.copied(), digest));
     }
 
-    /// The position after the latest write.
+    /// Returns the position just after the latest write in this buffer of recent writes.
     pub(super) fn end(&self) -> TailPosition {
         TailPosition { writes: self.first.writes + self.writes.len() as u64, ..self.first }
     }
 
-    /// The writes after `position`; `None` if the position is invalid.
+    /// Returns the buffered writes after `position`, each as its key and digest. Returns `None` if the position is
+    /// invalid.
     pub(super) fn after(&self, position: TailPosition) -> Option<impl Iterator<Item = &(ObjectKey, u64)>> {
         let skipped = match position.generation == self.first.generation {
             true => usize::try_from(position.writes.checked_sub(self.first.writes)?).ok()?,

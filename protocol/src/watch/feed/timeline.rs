@@ -1,7 +1,7 @@
-//! A shard's index from arrival times to log positions, for feeds.
+//! A shard's index from the arrival times of writes to log positions, for change feeds.
 //!
-//! The index only saves reads from the store. A shard that has lost it treats all its virtual nodes as bulk-filled at
-//! startup, so a feed that resumes from an earlier time reads them in full.
+//! The index is only an optimisation that avoids reads from the store. A shard that has lost it assumes that all its
+//! virtual nodes changed at startup. A feed that resumes from an earlier time then reads them in full.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +25,12 @@ pub(crate) struct Timeline {
     time: Hlc,
     /// Samples of (time, last durable log record at that time), oldest first. Older samples are spaced further apart.
     samples: Vec<(Hlc, Lsn)>,
-    /// The time and epoch at which the timeline began. It has no information about earlier times.
+    /// The time and epoch at which this index from times to log positions began. It has no information about earlier
+    /// times.
     begun: Watermark,
     /// For each virtual node, the last time that objects entered it without a log record, as in a bulk fill.
     filled: BTreeMap<VNode, Watermark>,
-    /// For each keyspace, an epoch before which it did not exist; 0 if none is known.
+    /// For each keyspace, the earliest epoch in which it can have been created. 0 means that this is unknown.
     created: BTreeMap<String, u64>,
     has_clock: bool,
 }
@@ -117,10 +118,11 @@ impl Timeline {
         self.filled.extend(vnodes.map(|vnode| (vnode, Watermark { epoch, time: self.time })));
     }
 
-    /// Updates the timeline for a new cluster view. Call [`Timeline::advance`] first.
+    /// Updates the index from times to log positions for a new cluster view. Call [`Timeline::advance`] first.
     ///
-    /// A virtual node is marked as filled (changed without log records) if this node becomes one of its replicas. It is
-    /// also marked if it loses replicas, because a version that only a minority had may then be on a majority.
+    /// Some virtual nodes are marked as changed without log records, so that feeds read them in full. This applies if
+    /// this node becomes a replica of the virtual node. It also applies if the number of replicas shrinks, because a
+    /// version that only a minority had may then be on a majority.
     pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: impl Iterator<Item = VNode>) {
         self.created.retain(|name, _| view.keyspace(name.as_bytes()).is_some());
         for keyspace in &view.keyspaces {
@@ -142,10 +144,10 @@ impl Timeline {
         self.created.get(keyspace).is_some_and(|created| epoch < *created)
     }
 
-    /// Returns a log position such that all objects that arrived in `vnode` after `watermark` have later log records.
-    /// Returns `None` if there is no such position.
+    /// Returns the log position from which to read in order to find all objects that arrived in `vnode` after the time
+    /// `watermark`. Returns `None` if no such position is known.
     ///
-    /// The watermark may come from another member's clock, so the lookup goes back by an extra [`FEED_OVERLAP`].
+    /// That time may come from another member's clock, so the lookup goes back by an extra [`FEED_OVERLAP`].
     pub(super) fn record_before(&self, vnode: VNode, watermark: Watermark) -> Option<Lsn> {
         let time = watermark.time.minus(FEED_OVERLAP);
         let is_later = |mark: &Watermark| watermark.epoch < mark.epoch || time <= mark.time;

@@ -14,14 +14,15 @@ pub(super) struct WatchedKey {
     replicas: Vec<ReplicaState>,
     /// True if this key has been included in the `CHANGES` requests to its replicas since it was added.
     is_routed: bool,
-    /// The last accepted state.
+    /// The digests and expiry times that identify the key's state, as of the last accepted read.
     state: Option<StateIdentity>,
     /// The latest expiry time of any value that an accepted read has treated as expired.
     expired_until: Hlc,
     /// The time at which one of the key's values expires. Expiry sends no notification, so the key must be read again
     /// then.
     expires_at: Option<Instant>,
-    /// If set, the first accepted read with a greater request ID produces an event, even if the key is unchanged.
+    /// If set, the caller has asked for the key's state to be reported again, even if it is unchanged. The first
+    /// accepted read with a request ID greater than this one produces that event.
     repeat_after: Option<FollowerRequestId>,
     read: Option<Read>,
     last_read: FollowerRequestId,
@@ -32,8 +33,8 @@ pub(super) struct WatchedKey {
 #[derive(Clone, Copy, Debug)]
 struct ReplicaState {
     shard: PeerShard,
-    /// This replica's latest change notification for which the key has not been read yet: its digest, and the ID of the
-    /// last request sent before it arrived.
+    /// This replica's latest change notification, if the key has not been read since. It holds the reported digest, and
+    /// the ID of the last request that was sent before the notification arrived.
     unread: Option<(u64, FollowerRequestId)>,
     failures: Option<Failures>,
 }
@@ -213,7 +214,8 @@ impl WatchedKey {
 }
 
 impl ReplicaState {
-    /// The failures of the reads at this replica, and those of its stream.
+    /// Returns this replica's current failures: those of reading the key there, and those of the `CHANGES` requests to
+    /// its shard.
     fn all_failures(&self, streams: &Streams) -> impl Iterator<Item = Failures> + use<> {
         self.failures.into_iter().chain(streams.get(&self.shard).and_then(|stream| stream.failures))
     }

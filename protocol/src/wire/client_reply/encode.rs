@@ -58,9 +58,9 @@ pub fn encode_keys_reply(request_id: u32, page: &KeyPage, out: &mut Vec<u8>) {
     frame.finish(out);
 }
 
-/// Appends the frame of a batch's replies, in the order of its items. Answers that do not fit into a frame of
-/// [`limits::FRAME_BODY_BYTES_MAX`] are refused with [`Refusal::ReplyFull`]. A `Stored` that does not fit only loses
-/// its context, because a completed write cannot be refused.
+/// Appends the frame with the replies to a batch, in the order of its items. An answer that would make the body exceed
+/// [`limits::FRAME_BODY_BYTES_MAX`] is replaced by [`Refusal::ReplyFull`]. A `Stored` answer is sent without its causal
+/// context instead, because a completed write cannot be refused.
 pub fn encode_batch_reply<'a>(
     request_id: u32,
     replies: impl ExactSizeIterator<Item = &'a DataReply>,
@@ -78,8 +78,8 @@ pub fn encode_batch_reply<'a>(
     frame.finish(out);
 }
 
-/// Appends one answer of at most `room` bytes, where `room` is at least [`ANSWER_BYTES_MIN`]. Returns the length of the
-/// value with which the answer ends.
+/// Appends one answer of at most `room` bytes, where `room` is at least [`ANSWER_BYTES_MIN`]. Returns the length in
+/// bytes of the last value in the answer.
 fn append_answer(reply: &DataReply, room: usize, out: &mut Vec<u8>) -> usize {
     let start = out.len();
     AnswerHead::of(reply).append(out);

@@ -16,8 +16,8 @@ use crate::wire::DataAnswer;
 
 #[derive(Debug)]
 pub(super) struct Reads {
-    /// For each key, the change notifications that have not yet been resolved by reading the key. There are at most two
-    /// per stream.
+    /// For each key, the change notifications that still require a read of the key. A key has at most two from each
+    /// stream (the sequence of replies from one shard).
     notices: BTreeMap<ObjectKey, Vec<Notice>>,
     queues: BTreeMap<StreamId, ReadQueue>,
     /// The reads that await a reply, including those whose result will be discarded.
@@ -75,8 +75,8 @@ struct KeyRead {
 pub(super) struct AcceptedKey {
     pub(super) key: ObjectKey,
     pub(super) is_event: bool,
-    /// The notifications that this read resolves, each as its stream and the number of the reply batch that contained
-    /// it.
+    /// The change notifications that this read resolves. Each is identified by the stream (of one shard's replies) and
+    /// the number of the reply that contained it.
     pub(super) covered: Vec<(StreamId, u64)>,
 }
 
@@ -228,7 +228,8 @@ impl Reads {
         Some(read)
     }
 
-    /// Puts the notifications of `key` back into their read queues, if `is_due` returns true for their stage.
+    /// Puts the change notifications of `key` back into the queues of keys to read. Only notifications whose stage
+    /// satisfies `is_due` are requeued.
     fn requeue(&mut self, key: &ObjectKey, is_due: impl Fn(NoticeStage) -> bool) {
         for notice in self.notices.get_mut(key).into_iter().flatten().filter(|notice| is_due(notice.stage)) {
             notice.stage = NoticeStage::Queued;

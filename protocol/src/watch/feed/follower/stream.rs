@@ -25,11 +25,12 @@ pub(super) struct StreamId {
 pub(super) struct FeedStream {
     /// The number of shards of the node.
     pub(super) shards: NonZeroU16,
-    /// The stream's position after the last reply received. The next request continues from here.
+    /// The feed's position in this shard's changes after the last reply received. The next request continues from here.
     pub(super) ahead: StreamPlace,
-    /// The position up to which every changed key in the stream's replies has been read.
+    /// The feed's position in this shard's changes up to which every reported key has been read.
     pub(super) done: StreamPlace,
-    /// The replies between the positions `done` and `ahead`, oldest first.
+    /// The shard's replies that have been received but not yet fully processed, oldest first. They span the feed
+    /// positions from `done` to `ahead`.
     batches: VecDeque<ReplyBatch>,
     last_batch: u64,
     /// The memory, in bytes, of the notifications whose keys have not been read yet.
@@ -38,8 +39,8 @@ pub(super) struct FeedStream {
     pub(super) asked: Option<(FollowerRequestId, Instant)>,
     /// True if the shard has sent all its changes at least once in this epoch.
     pub(super) is_answered: bool,
-    /// A time such that everything that the shard had stored by then has been read. It is valid only in the current
-    /// epoch, and only while no ring change is in progress.
+    /// The time as of which the feed is up to date with this shard: every change that the shard had stored by then has
+    /// been read. It is valid only in the current epoch, and only while no ring change is in progress.
     pub(super) caught_up: Option<Instant>,
     pub(super) failures: Option<Failures>,
 }
@@ -48,7 +49,7 @@ pub(super) struct FeedStream {
 pub(super) struct StreamPlace {
     pub(super) position: Bytes,
     pub(super) watermark: Option<Watermark>,
-    /// True if this position is the end of a listing of the existing keys.
+    /// True if the listing of the shard's existing keys is complete at this point of the feed.
     pub(super) is_end: bool,
 }
 
@@ -78,9 +79,11 @@ impl FeedStream {
         }
     }
 
-    /// Rewinds the stream to the point up to which all changed keys have been read. After a ring change
-    /// `keeps_position` must be false, so that only the watermark is kept. A scan or listing that continued at the old
-    /// position would miss the virtual nodes that the shard has gained.
+    /// Rewinds this shard's stream of changes to the point up to which all changed keys have been read.
+    ///
+    /// After a ring change `keeps_position` must be false. The stream then drops the shard's opaque resume position,
+    /// and resumes from a time (its watermark). A scan that continued at the old position would miss the virtual nodes
+    /// that the shard has gained.
     pub(super) fn rewind(&mut self, keeps_position: bool) {
         let mut stream = FeedStream::new(self.shards, self.done.watermark);
         if keeps_position {
@@ -95,8 +98,8 @@ impl FeedStream {
         self.asked.is_none() && !self.ahead.is_end && self.open_bytes < reply_bytes
     }
 
-    /// Records a shard's reply as a new batch, and returns the batch's number. `asked_at` is the time of the request,
-    /// and is set only if the reply may advance `caught_up`.
+    /// Records a shard's reply to the feed, and returns the sequence number given to it. `asked_at` is the time of the
+    /// request. Pass it only if the reply may advance `caught_up`, the time as of which the stream is up to date.
     pub(super) fn add_reply(
         &mut self,
         reply: &ChangesReply,
@@ -139,8 +142,8 @@ impl FeedStream {
         }
     }
 
-    /// Moves the `done` position past the leading reply batches whose keys have all been read. Returns true if there
-    /// were any.
+    /// Marks the oldest replies as processed, as far as all their changed keys have been read, and advances `done` past
+    /// them. Returns true if there were any such replies.
     pub(super) fn advance(&mut self) -> bool {
         let count = self.batches.iter().take_while(|batch| batch.open == 0).count();
         for batch in self.batches.drain(..count) {
