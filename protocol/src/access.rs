@@ -16,8 +16,8 @@ use crate::planted::{Planted, is_planted};
 /// The wildcard keyspace name that makes a right apply to all keyspaces.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// The identity on whose behalf a request is made. The first message of a connection sets it, and each request carries
-/// it to the shard core that admits the request.
+/// The identity on whose behalf a request is made. The first message of a connection sets it. Each request carries it
+/// to the shard that checks the request's permissions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Principal {
     /// A client that has not logged in.
@@ -116,15 +116,17 @@ pub fn is_same_machine(own: IpAddr, peer: IpAddr) -> bool {
 /// The credentials that a calling node has proved to the called node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerCredentials {
-    /// The key of the calling node's data directory. `None` without TLS.
+    /// Identifies the TLS key that the calling node keeps in its data directory. `None` if the connection does not use
+    /// TLS.
     pub key: Option<NodeKey>,
     pub knows_cluster_key: bool,
     pub entrance: Entrance,
 }
 
 impl PeerCredentials {
-    /// True if this peer may join the cluster with a data directory that the members do not know yet.
-    /// `needs_cluster_key` is true if the called node has a cluster key.
+    /// True if this peer may join the cluster with a data directory that the members do not know yet. If this node has
+    /// a cluster key (`needs_cluster_key`), the peer must know that key. Otherwise the peer may join if an anonymous
+    /// client would be admitted.
     pub fn may_enter(&self, needs_cluster_key: bool, access: &Access) -> bool {
         match needs_cluster_key {
             _ if is_planted(Planted::StrangerAdmitted) => true,
@@ -316,8 +318,9 @@ fields!(KeyspaceRight: keyspace, may_write);
 fields!(Authority: certificate, private_key);
 newtypes!(PasswordHash, NodeKey);
 
-/// The SHA-256 hash of the public key of a data directory (its SubjectPublicKeyInfo). The members agree on one for each
-/// member, and links between nodes prove it by TLS.
+/// Identifies a node's TLS key: the SHA-256 hash of the public key (SubjectPublicKeyInfo) in its data directory. The
+/// members agree on one such hash for each member. A node proves in the TLS handshake that it holds the matching
+/// private key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeKey(pub [u8; 32]);
 

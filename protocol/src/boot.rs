@@ -1,4 +1,4 @@
-//! The state with which the core of a shard starts.
+//! The state with which a shard's protocol state machine starts.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ pub struct Boot {
     pub shard: ShardIndex,
     /// The number of shards of this node, fixed while it runs.
     pub shards: core::num::NonZeroU16,
-    /// The actor ID in the dots that this shard creates. Its incarnation is already durable.
+    /// The writer ID (node and incarnation) with which this shard marks its writes. The incarnation is already saved on
+    /// disk.
     pub actor: ActorId,
     /// The upper bound of the hybrid logical clock, as recovered from disk.
     pub hlc_bound: Hlc,
@@ -27,10 +28,12 @@ pub struct Boot {
     pub recovered: Lsn,
     /// Ranges in which stored data are lost or were never received.
     pub wounded: Vec<TokenRange>,
-    /// Token ranges that are repaired, but in which this replica does not vote on registers yet.
+    /// Token ranges whose lost data are restored, but in which this replica does not vote in Paxos rounds for registers
+    /// yet.
     pub non_voting: Vec<TokenRange>,
-    /// The repair cursors that [`crate::ShardCore::saved_cursors`] returned before the restart. Empty if this shard has
-    /// since had a wound (a range with lost data) that is not listed in `wounded`.
+    /// How far this shard had synchronized with other replicas before the restart, as returned by
+    /// [`crate::ShardCore::saved_cursors`]. Empty if the shard has since lost data in a range that is not listed in
+    /// `wounded`.
     pub cursors: bytes::Bytes,
     /// The limits on the resources that repair may use.
     pub repair: RepairLimits,

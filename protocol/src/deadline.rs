@@ -45,8 +45,8 @@ pub struct RemoteClock {
     reading: Option<(i64, Instant)>,
 }
 
-/// The maximum drift between two clocks, as a divisor: 1000 means 0.1 %. It is twice the largest correction that the
-/// system's time service applies.
+/// The assumed maximum drift between two nodes' clocks: one part in this many, so 0.1 %. That is twice the largest rate
+/// correction that the system's time service applies.
 const RATE_ERROR_PART: u64 = 1000;
 
 impl RemoteClock {
@@ -69,7 +69,8 @@ impl RemoteClock {
         self.when(end).map_or(Deadline::UNSAID, Deadline::at)
     }
 
-    /// The age of the best reading; `None` if there is none.
+    /// The time since the message arrived on which the estimate of the remote clock is based; `None` if no message has
+    /// arrived.
     pub fn age(&self, now: Instant) -> Option<Duration> {
         self.reading.map(|(_, read)| now - read)
     }

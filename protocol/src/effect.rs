@@ -1,4 +1,4 @@
-//! The actions that a core requests from its caller.
+//! The actions that a shard's protocol state machine asks its caller to perform.
 
 use bytes::Bytes;
 
@@ -13,11 +13,12 @@ use crate::watch::ChangesOutcome;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::{DataReply, Refusal};
 
-/// The effects of one event. The caller owns the buffer and reuses it.
+/// The actions that the protocol state machine requests in response to one event. The caller owns the buffer and reuses
+/// it.
 pub type Effects = Vec<Effect>;
 
-/// An action that a shard core asks its caller to perform. Effects of the same kind must be performed in order; between
-/// kinds there is no order.
+/// An action that a shard's protocol state machine asks its caller to perform. Effects of the same kind must be
+/// performed in order. Effects of different kinds may be reordered.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Reply to a client. Each request gets exactly one reply.
@@ -35,10 +36,12 @@ pub enum Effect {
         /// The answer of each replica, in the order of the preference list; or the reason why none was asked.
         outcome: Result<Vec<Holding>, Refusal>,
     },
-    /// Send a message to a shard of another node. The core tolerates the loss of any message.
+    /// Send a message to a shard of another node. Delivery need not be reliable: the protocol tolerates the loss of any
+    /// message.
     Send {
         to: PeerShard,
-        /// The topology epoch in which the message was planned. The envelope must carry this epoch, never a later one.
+        /// The topology epoch in which the message was created. The message must be sent with this epoch, even if the
+        /// topology has changed since.
         epoch: u64,
         message: PeerMessage,
     },
@@ -56,12 +59,12 @@ pub enum Effect {
         ranges: Vec<TokenRange>,
         /// Read full objects, not only their digests.
         whole: bool,
-        /// If set, the scan needs only the key names of this keyspace, without digests. For a small keyspace, the
-        /// catalogue (an index of key names) can list them without reading other keyspaces.
+        /// If set, the scan needs only the key names of this keyspace, without digests. For a small keyspace, the store
+        /// can list them from its index of key names, without reading other keyspaces.
         keyspace: Option<Bytes>,
     },
-    /// Like `Scan`, but only for objects written by log records after `since`. Objects from bulk fills are never
-    /// included.
+    /// Read one page of the objects in these token ranges that were written by log records after `since`. Objects that
+    /// repair has copied in bulk have no log record, and are never included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
     /// Write these objects to the sorted store, bypassing the log. Keys that already have an object there keep it.
     /// Answered by [`crate::Event::Ingested`]; only one ingestion is in progress at a time.
@@ -69,7 +72,8 @@ pub enum Effect {
         /// The objects to ingest, in any order.
         objects: Vec<KeyedObject>,
     },
-    /// Like `Ingest`, but for records in storage format, each of which must pass a [`crate::repair::RecordCheck`].
+    /// Write records that are already in storage format to the sorted store, bypassing the log. Each record must pass a
+    /// [`crate::repair::RecordCheck`]. Otherwise this behaves like `Ingest`.
     Import {
         /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
@@ -90,9 +94,9 @@ pub enum Effect {
         /// The page size in bytes. The page ends with the record that reaches this size.
         bytes_max: usize,
     },
-    /// Delete the persisted list of wounds (ranges with lost data), because this node has everything that the other
-    /// nodes have. If `votes` is false, keep a persistent note that this replica does not vote on all its registers
-    /// yet.
+    /// Delete the saved list of ranges with lost data, because repair has restored everything that the other nodes
+    /// have. If `votes` is false, record on disk that this replica must still abstain from Paxos votes on some of its
+    /// registers.
     Healed { votes: bool },
     /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
     Append { lsn: Lsn, record: Record },
@@ -109,12 +113,12 @@ pub struct Holding {
     pub answer: Option<FetchAnswer>,
 }
 
-/// The timestamps that a request passes in the shard that answers it, in chronological order. Each interval between
-/// them is the wait for one resource, and is zero if there was no wait.
+/// The times at which a request passed each stage in the shard that answers it, in chronological order. The interval
+/// between two of them is the wait for one resource, and is zero if there was no wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTimings {
-    /// When execution began. Until then the request waited for the core, for other writers of the key, or for the load
-    /// of the key.
+    /// When the request began to execute. Until then it waited for its shard to process it, for other writers of the
+    /// key, or for the key to be loaded.
     pub begun: Instant,
     /// When the local copy was read or became durable. Until then the request waited for the disk.
     pub own_copy: Instant,

@@ -1,4 +1,4 @@
-//! The events that a core handles.
+//! The events that a shard's protocol state machine handles.
 
 use crate::access::Principal;
 use crate::causality::Hlc;
@@ -15,8 +15,8 @@ use crate::wire::request::DataRequest;
 use core::num::NonZeroU16;
 use std::sync::Arc;
 
-/// An input to a shard core. The enum is deliberately exhaustive, so that adding a variant forces every `match` on it
-/// to be reviewed.
+/// An input to a shard's protocol state machine. The enum is deliberately exhaustive, so that adding a variant forces
+/// every `match` on it to be reviewed.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A client's request for a key whose virtual node this shard owns.
@@ -85,8 +85,8 @@ pub enum Event {
         /// The last durable log record. Never later than the last appended record.
         upto: Lsn,
     },
-    /// The disk's state has changed, and with it the kinds of writes that it accepts. Records that are already appended
-    /// are not known to be durable until a `Durable` event covers them, which may take a long time.
+    /// The disk's state has changed, which determines the kinds of writes that it accepts. This says nothing about the
+    /// records already appended: they count as durable only after a `Durable` event, which may take a long time.
     DiskChanged {
         state: DiskState,
     },
@@ -108,7 +108,7 @@ pub enum Event {
     },
 }
 
-/// A client's request, on its way from the connection to the core that owns the key.
+/// A client's request, on its way from the connection to the shard that owns the key.
 #[derive(Clone, Debug)]
 pub struct ClientRequest {
     /// Identifies the requester; returned with the reply.
@@ -151,7 +151,7 @@ pub struct ScannedObject {
     /// The time from which the deleted or expired object can be purged, or 0 if it has a value that never expires. See
     /// [`EncodedObject::purge_at`].
     pub purge_at: Hlc,
-    /// The log record that wrote the object; 0 if it came from a bulk fill.
+    /// The log record that wrote the object. It is 0 if repair copied the object in bulk, bypassing the log.
     pub lsn: Lsn,
     /// The full object, if requested.
     pub object: Option<EncodedObject>,

@@ -1,14 +1,14 @@
 //! Finds the most frequently requested keys, using little memory.
 //!
-//! The core counts requests for a limited number of keys. When the table is full, all counts are reduced by the same
+//! Each shard counts requests for a limited number of keys. When the table is full, all counts are reduced by the same
 //! amount, and keys whose count reaches zero are removed. So rare keys disappear, and frequent ones stay. This is the
 //! sketch of Misra and Gries, with the reductions of Anderson et al., "A High-Performance Algorithm for Identifying
 //! Frequent Items in Data Streams", 2017. In addition the counts decay, so that they describe the last minute.
 //!
 //! **Error.** A count is never too high. With K = [`KEYS_MAX`], it is too low by at most 1/K of all requests, because
 //! each reduction takes the same amount from K keys. So every key with more than 2/K of the requests is reported, and
-//! no key with less than 1/K. A busy core samples its requests, which adds a random error in both directions. For a key
-//! with 10 % of all requests, the standard deviation is 0.5 % of all requests.
+//! no key with less than 1/K. A busy shard samples its requests, which adds a random error in both directions. For a
+//! key with 10 % of all requests, the standard deviation is 0.5 % of all requests.
 //!
 //! **Cost.** Up to 250 requests a second, each request costs a lookup in a small map, and at worst one in 300 causes a
 //! reduction. Above that rate a request costs less. **Memory**: 17 KB, and at most 540 KB for the names of frequent
@@ -23,27 +23,29 @@ use std::collections::HashMap;
 use crate::now::Instant;
 use crate::ring::{KeyRef, ObjectKey, Token};
 
-/// An upper bound for the number of reported keys.
+/// The maximum number of keys that are reported as hot.
 pub const KEYS_MAX: usize = 128;
-/// The minimum number of keys that one reduction of the counts evicts. It is large, so that reductions are rare.
+/// The minimum number of keys that are evicted when the table of request counts is full. It is large, so that evictions
+/// are rare.
 const CUT: usize = 320;
 /// Maximum number of counted keys: the capacity of a map with 512 slots.
 const TALLIES_MAX: usize = KEYS_MAX + CUT;
-/// The half-life of a request's weight, in seconds. After a minute, a sixteenth of the weight is left.
+/// The half-life of the request counts, in seconds. After a minute, a request counts only a sixteenth as much as a new
+/// one.
 const HALF_LIFE_SECONDS: f64 = 15.0;
 /// The exponential decay constant of the counts, per second.
 const FADING: f64 = core::f64::consts::LN_2 / HALF_LIFE_SECONDS;
-/// The interval at which the decay is applied to the counts, in nanoseconds. Between two such updates, new requests get
-/// a higher weight instead.
+/// How often the request counts are decayed, in nanoseconds. In between, new requests are given a higher weight, which
+/// has the same effect.
 const FADE_AFTER: u64 = 1_000_000_000;
 /// The time window that the reported rates describe.
 pub const WINDOW: Duration = Duration::from_secs(60);
-/// The target number of sampled requests per second. The sampling rate adapts each second: for example, it is halved
-/// after a second with twice as many samples.
+/// The target number of requests to sample per second. The sampling rate is adjusted every second. For example, it is
+/// halved after a second that produced twice the target.
 const LOOKS: u32 = 128;
-/// The largest mean number of requests between two samples.
+/// The limit on how sparse sampling can become: on average, at least one in this many requests is sampled.
 const GAP_MAX: u32 = 1024;
-/// The minimum total weight of requests, below which no key is reported as hot.
+/// No key is reported as hot while the decayed count of all requests is below this value.
 const REQUESTS_MIN: f64 = 0.5;
 
 /// A frequently requested key.
@@ -54,7 +56,7 @@ pub struct HotKey {
     pub requests_per_second: f64,
 }
 
-/// The hottest keys of a core, and its total request rate.
+/// The most frequently requested keys of a shard, and the shard's total request rate.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Hottest {
     /// The shard's total request rate over all keys, in requests per second.
@@ -68,8 +70,8 @@ pub struct HotKeys {
     tallies: HashMap<Token, Tally, BuildHasherDefault<LowBits>>,
     /// An upper bound on the number of counters in `tallies` that hold a copy of their key.
     names: usize,
-    /// The decayed count of all requests. `seconds` is the elapsed time with the same decay, so their ratio is the
-    /// request rate.
+    /// The count of all requests, with older ones decayed exponentially. Dividing it by `seconds`, the elapsed time
+    /// decayed in the same way, gives the request rate.
     requests: f64,
     seconds: f64,
     faded_at: Instant,
@@ -78,7 +80,7 @@ pub struct HotKeys {
     left: u32,
     gap: u32,
     gap_mean: u32,
-    /// Samples in the current second.
+    /// The number of requests sampled in the current second.
     looks: u32,
     chance: u64,
 }
@@ -180,8 +182,8 @@ impl HotKeys {
         self.looks += 1;
     }
 
-    /// Frees slots: subtracts from all counts an amount that at least [`KEYS_MAX`] keys reach, and evicts the keys with
-    /// no count left.
+    /// Frees slots in the full table of request counts. Subtracts the [`KEYS_MAX`]-th largest count from every count,
+    /// and evicts the keys whose count is then zero or less.
     #[cold]
     fn cut(&mut self) {
         // The bits of non-negative floats have the same order as the floats, and integers are sorted faster.
@@ -195,7 +197,8 @@ impl HotKeys {
         });
     }
 
-    /// Drops the stored copies of all keys that are not hot. Fewer than [`KEYS_MAX`] keys remain.
+    /// Frees the stored names of all keys that are not hot, but keeps their request counts. Fewer than [`KEYS_MAX`]
+    /// names remain.
     #[cold]
     fn forget_names(&mut self) {
         self.names = 0;
@@ -220,8 +223,8 @@ impl HotKeys {
         self.looks = 0;
     }
 
-    /// Returns the factor by which the counts have decayed since their last update, and the decayed length of time that
-    /// they cover, in seconds.
+    /// Returns two values: the factor by which the request counts have decayed since they were last updated, and the
+    /// elapsed time in seconds, decayed in the same way. That time is the divisor for request rates.
     fn faded(&self, now: Instant) -> (f64, f64) {
         let since = (now - self.faded_at).as_secs_f64();
         let kept = 0.5_f64.powf(since / HALF_LIFE_SECONDS);

@@ -1,11 +1,13 @@
-//! Serializes the writers of a key, each of which loads, merges and appends. Writers that arrive during a load queue
-//! behind it.
+//! Serializes the writes to a key. A write loads the stored object, merges its version into it, and appends the result
+//! to the log. Writes that arrive while the key is being loaded wait in a queue.
 //!
 //! ```text
 //! begin ──key is not loading, no load needed──► applied at once
 //!   │ ╲──key is not loading──► the key is loaded ──► all queued writers are applied in turn, each on the last one's object
 //!   ╰──key is loading──► queued (bounded)
 //! ```
+//! After the load, the queued writes are applied in order, each to the result of the previous one.
+//!
 //! If the caller already knows the key's stored object, nothing is loaded.
 //!
 //! Only the load takes time. An append is immediately visible to later loads, so the key is free again right after the
@@ -33,7 +35,8 @@ pub(crate) fn begin(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     begin_knowing(ticket, None, operations, cx);
 }
 
-/// Like `begin`, but `known` may supply the key's stored state, so that no load is needed.
+/// Runs the write operation of `ticket` immediately, or queues it until its key is loaded. If the caller already has
+/// the key's stored state, it passes that in `known`, which saves the load.
 pub(crate) fn begin_knowing(
     ticket: Ticket,
     known: Option<LoadResult>,
@@ -64,7 +67,8 @@ pub(crate) fn loaded(load: Ticket, mut found: LoadResult, operations: &mut InFli
     others.into_iter().for_each(|ticket| apply(ticket, Some(&mut found), operations, cx));
 }
 
-/// Retries the writes that wait for a higher clock bound. Called when the bound has risen, or the disk refuses writes.
+/// Retries the writes that could not get a timestamp because the hybrid clock had reached its upper bound. Called when
+/// that bound has been raised, or when the disk starts refusing writes.
 pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ticket in cx.state.clock.take_waiting() {
         match operations.get_mut(ticket) {

@@ -20,34 +20,34 @@ pub const ACTORS_MAX: usize = 1000;
 pub const FRAME_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum body size of a frame between nodes, in bytes. It fits the largest object with its key.
 pub const PEER_BODY_BYTES_MAX: usize = OBJECT_BYTES_MAX + KEY_BYTES_MAX + 1024;
-/// Maximum size of an object including all its siblings, in bytes. A reply with such an object, its context and its
-/// receipt still fits into a client's frame.
+/// Maximum size of an object including all its siblings, in bytes. A reply with such an object still fits into a
+/// client's frame, together with the causal context and the quorum details.
 pub const OBJECT_BYTES_MAX: usize = 7 * 1024 * 1024;
 /// Maximum size of an object that a put may create, in bytes. Two siblings of the maximum value size fit. Merging such
 /// objects from three partitioned replicas still gives a valid object.
 pub const OBJECT_PUT_BYTES_MAX: usize = OBJECT_BYTES_MAX / 3;
 pub const BATCH_ITEMS_MAX: usize = 1024;
-/// The number of siblings of a key above which a warning is counted.
+/// A key with more siblings (concurrent versions) than this is counted as a warning.
 pub const SIBLINGS_WARN: usize = 25;
 /// Maximum number of siblings (concurrent versions) that writes may create for a key. A write that would add more is
 /// refused.
 pub const SIBLINGS_MAX: usize = 100;
-/// Maximum number of siblings of a stored object. It allows for the maximum number of replicas, each accepting the
-/// maximum number of siblings while partitioned.
+/// Maximum number of siblings (concurrent versions) of a stored object. It is higher than the limit for writes, because
+/// in a partition every replica may reach that limit separately before the copies are merged.
 pub const SIBLINGS_STORED_MAX: usize = SIBLINGS_MAX * REPLICAS_MAX;
 /// The chunk size of the arena for encoded objects, in bytes. An object larger than a quarter of a chunk gets its own
 /// allocation.
 pub const ARENA_CHUNK_BYTES: usize = 64 * 1024;
 pub const REPLICAS_MAX: usize = 16;
-/// Maximum number of steps in the plan of a ring change. The rest is planned afterwards. Removing half of 100 nodes
-/// takes five steps.
+/// Maximum number of steps that are planned at once for a ring change. Further steps are planned when these are done.
+/// For scale, removing 50 of 100 nodes takes five steps.
 pub const RING_STEPS_MAX: usize = 64;
-/// Maximum number of operations in progress in one core. Further requests get `Busy`.
+/// Maximum number of operations in progress in one shard. Further requests get `Busy`.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 16 * 1024;
 /// The number of operations in progress above which writes are refused. If the disk hangs and writes pile up, there is
 /// still capacity for reads.
 pub const WRITES_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4 * 3;
-/// Maximum total size of the writes in progress in one core, in bytes; further writes get `Busy`. The limit keeps a
+/// Maximum total size of the writes in progress in one shard, in bytes; further writes get `Busy`. The limit keeps a
 /// hanging disk from filling the memory. It allows four objects of the maximum size, or thousands of typical ones.
 pub const WRITE_BYTES_IN_FLIGHT_MAX: usize = 4 * OBJECT_BYTES_MAX;
 /// Maximum number of answered writes that keep waiting for acknowledgements from the remaining replicas. Further writes
@@ -57,8 +57,8 @@ pub const REPLIED_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4;
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// Timeout of an inspection of a key. It is short because an operator waits.
 pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
-/// The largest difference between the deadlines of reads that share an answer. A shared read may time out this much
-/// early, which is less than clients tolerate.
+/// Concurrent reads of a key share one answer only if their deadlines differ by at most this much. A read may therefore
+/// time out this much too early, which clients tolerate.
 pub const READ_DEADLINES_APART_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of writers queued on one key. Further writers get `Busy`.
 pub const WRITERS_PER_KEY_MAX: usize = 256;
@@ -70,17 +70,18 @@ pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// Largest difference between a node's clock and those of its peers. Above it the node refuses to coordinate writes.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_millis(500);
-/// How far ahead of the hybrid clock its durable bound is set. While there are writes, a new bound is logged each time
-/// half of this has passed.
+/// How far ahead of the hybrid clock its upper bound is set. The bound is logged, so that the clock can restart from it
+/// after a crash. While there are writes, a new bound is logged each time half of this duration has passed.
 pub const HLC_BOUND_AHEAD: Duration = Duration::from_millis(400);
-/// A disk counts as slow if a clock bound takes longer than this to become durable: writes would wait for each new
-/// bound.
+/// The hybrid clock treats the disk as slow if logging the clock's upper bound takes longer than this. On such a disk,
+/// writes would otherwise have to wait for each new bound.
 pub const HLC_BOUND_LATE_AFTER: Duration = Duration::from_millis(200);
-/// Maximum extra time added to the clock's durable bound on a slow disk. It covers two syncs of the slowest disk that
-/// does not count as stalled. After a crash, the shard may be unable to coordinate writes for up to this time.
+/// On a slow disk, the hybrid clock's upper bound is set further ahead, by at most this much. That is enough for two
+/// syncs of the slowest disk that does not count as stalled. The price is that after a crash, the shard may be unable
+/// to coordinate writes for up to this time.
 pub const HLC_BOUND_LEAD_MAX: Duration = Duration::from_secs(2);
-/// A disk is reported as slow if, throughout [`DISK_SLOW_FOR`], every clock bound written to the log takes at least
-/// this long to become durable.
+/// A log sync counts as slow if it takes at least this long, as measured on the records that hold the hybrid clock's
+/// upper bound. The disk is reported as slow if all these syncs are slow for [`DISK_SLOW_FOR`].
 pub const DISK_SLOW_LAG: Duration = Duration::from_millis(400);
 /// How long a disk must be slow before it is reported. This is longer than the stalls that a checkpoint or another
 /// program causes on a healthy disk.
@@ -97,17 +98,21 @@ pub const READ_HEDGES_SAVED_MAX: u32 = 10;
 /// The half-life of the latency samples that decide which reads are slow enough to hedge.
 pub const READ_TIMES_KEPT: Duration = Duration::from_secs(60);
 
-/// Maximum number of clients whose last change a register's record remembers. It is also the maximum number of requests
-/// in one Paxos attempt. A retry of an older change may end with an unknown outcome.
+/// Maximum number of clients for which a register remembers the outcome of their last change, in order to recognize
+/// retries. A retry of a forgotten change may end with an unknown outcome. This is also the maximum number of requests
+/// in one Paxos attempt.
 pub const REGISTER_CLIENTS_MAX: usize = 64;
-/// Maximum time that a coordinator spends on a register request. Clients can retry safely, because a change is applied
-/// only once. After this time, no coordinator still relies on promises that a replica made before it lost data.
+/// Maximum time that a coordinator spends on a register request. Clients can then retry safely, because a change is
+/// applied only once. The limit also protects a replica that has lost its Paxos promises: after this time, no
+/// coordinator relies on them any more.
 pub const REGISTER_TRY_MAX: Duration = Duration::from_secs(1);
-/// Maximum total size of the answers that a coordinator keeps for one edit of a register, in bytes. It keeps one answer
-/// for each ballot under which the edit was sent. Above the limit the edit is not retried, and its outcome is unknown.
+/// Maximum total size of the answers that a coordinator keeps for one read-modify-write edit of a register, in bytes.
+/// Each Paxos attempt that sends the edit adds one answer. Above the limit the edit is not retried, and its outcome is
+/// unknown.
 pub const EDIT_ANSWERS_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
-/// Maximum number of client outcomes that a coordinator keeps in memory after they were evicted from the record of a
-/// register that it writes repeatedly.
+/// Maximum number of outcomes of clients' changes that a coordinator keeps in memory for one register, beyond those
+/// that fit in the register's record. It uses them to recognize retries, for as long as no other coordinator writes the
+/// register.
 pub const REGISTER_OLDER_MAX: usize = 2048;
 /// Maximum number of requests queued on one register; further ones get `Busy`. Requests are served
 /// [`REGISTER_CLIENTS_MAX`] at a time, so the last one waits for 16 attempts.
@@ -119,14 +124,14 @@ pub const REGISTER_LEADS_MAX: usize = 16 * 1024;
 pub const REGISTER_LEADS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Size of the largest register record that a coordinator caches, in bytes.
 pub const REGISTER_LEAD_BYTES_MAX: usize = 16 * 1024;
-/// Upper limit of a coordinator's first random backoff after a Paxos conflict with another coordinator. If the attempt
-/// took longer, its duration is the limit instead. The limit doubles with each retry, up to four times.
+/// The initial upper limit of a coordinator's random backoff after a Paxos conflict. If the failed attempt took longer
+/// than this, its duration is used instead. The limit doubles on each of the next four retries.
 pub const REGISTER_PAUSE: Duration = Duration::from_millis(4);
 
 /// Maximum number of keys in one page of a key listing. Documented for users.
 pub const KEY_PAGE_KEYS_MAX: usize = 10_000;
-/// The total key size, in bytes, at which a shard ends its part of a key listing page. The parts of 64 shards fit into
-/// a client's frame.
+/// A shard stops adding keys to a page of a key listing when its keys total this many bytes. With this limit, the keys
+/// from 64 shards fit into a client's frame.
 pub const KEY_LIST_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of store entries, of any keyspace, that a replica reads for one answer of a key listing. This takes
 /// some milliseconds.
@@ -135,7 +140,7 @@ pub const KEY_LIST_ENTRIES_MAX: usize = 10_000;
 pub const KEY_LIST_VNODES_MAX: usize = 512;
 /// Maximum number of keys per listing answer that are read individually because the replicas disagree on them.
 pub const KEY_LIST_DOUBTS_MAX: usize = 64;
-/// The time after which a shard returns its part of a key listing page, however few keys it has.
+/// The time after which a shard returns the keys that it has found for a page of a key listing, however few they are.
 pub const KEY_LIST_WITHIN: Duration = Duration::from_millis(50);
 /// The time after which a key listing asks another replica in place of a silent one.
 pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
@@ -144,21 +149,22 @@ pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 pub const WATCH_KEYS_MAX: usize = 1024;
 /// Maximum total length of the keys of one watch, in bytes. Each request repeats them. Documented for users.
 pub const WATCH_KEYS_BYTES_MAX: usize = 256 * 1024;
-/// Maximum length of the resume position in a watch's `CHANGES` request, in bytes. This version creates positions of up
-/// to 41 bytes.
+/// Maximum length of the opaque position from which a watch request resumes, in bytes. The positions that rondo
+/// currently creates take up to 41 bytes.
 pub const WATCH_POSITION_BYTES_MAX: usize = 64;
 /// Maximum time that a watch's `CHANGES` request (a long poll) waits for a change. The request of a disconnected client
 /// holds its memory for this long.
 pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(20);
-/// The memory accounted for a `CHANGES` request in progress, excluding its keys, in bytes.
+/// The memory accounted for each long-poll request (`CHANGES`) of a watch, excluding its keys, in bytes.
 pub const WATCH_REQUEST_OVERHEAD_BYTES: usize = 512;
 /// The memory accounted for each key of a `CHANGES` request, in addition to the key's length, in bytes. It covers the
 /// handle, index entry and notification.
 pub const WATCH_KEY_OVERHEAD_BYTES: usize = 256;
-/// Maximum memory of a shard's `CHANGES` requests in progress, in bytes.
+/// Maximum total memory of the watch long polls (`CHANGES` requests) in progress in one shard, in bytes.
 pub const WATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The memory use, in bytes, above which new watches are refused: enough for 18,000 watches of one short key. The rest
-/// of [`WATCH_BYTES_MAX`] is reserved, so that new watches cannot displace existing ones between two of their requests.
+/// A shard refuses new watches when its watches use more than this many bytes: enough for 18,000 watches of one short
+/// key. The rest of [`WATCH_BYTES_MAX`] is reserved for existing watches, so that they do not lose their space between
+/// two long polls.
 pub const WATCH_BYTES_NEW_MAX: usize = WATCH_BYTES_MAX / 8 * 7;
 /// Maximum number of entries in a shard's tail (its list of recent writes, for watches), at 16 bytes each. A client
 /// that is further behind is notified of all its keys.
@@ -168,12 +174,13 @@ pub const WATCH_TAIL_KEPT: Duration = Duration::from_secs(60);
 /// Upper bound of a shard's memory for watches, in bytes.
 pub const WATCH_MEMORY_BYTES: usize =
     WATCH_BYTES_MAX + WATCH_TAIL_WRITES_MAX * size_of::<u128>() + FEED_TAIL_BYTES_MAX + FEED_WAITING_BYTES_MAX;
-/// Maximum number of loads in progress for a shard's `CHANGES` requests, so that they do not delay the loads of gets.
+/// Maximum number of keys that a shard loads from its store concurrently for watches. The limit keeps watches from
+/// delaying gets.
 pub const WATCH_LOADS_MAX: usize = 16;
 /// Maximum number of reads that one follower (the client side of a watch) has in progress at one shard.
 pub const WATCH_READS_PER_SHARD_MAX: usize = 16;
-/// The time after which a watch client may replace a slow read with a read at another replica that has sent a
-/// notification.
+/// The time after which a watch client treats its read of a changed key as slow. If another replica has also reported a
+/// change of that key, the client may then read it there instead.
 pub const WATCH_READ_SLOW_AFTER: Duration = Duration::from_millis(250);
 /// The first backoff of a watch client after a failed request. It doubles with each further failure.
 pub const WATCH_RETRY_AFTER: Duration = Duration::from_millis(10);
@@ -183,16 +190,17 @@ pub const WATCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// Maximum time before a watch client reads an expiring value again. It limits the effect of a wrong clock.
 pub const WATCH_EXPIRY_READ_WITHIN: Duration = Duration::from_secs(600);
 
-/// How far before its watermark (resume time) a scan for a change feed starts. The overlap allows for the differing
-/// clock of a new data directory.
+/// A change feed that resumes from a saved time starts its scan this much earlier. The overlap is needed because the
+/// saved time may come from a different clock, such as that of a replaced data directory.
 pub const FEED_OVERLAP: Duration = Duration::from_secs(2);
-/// Minimum time between two samples in a shard's timeline, the index from arrival times to log records that feeds use.
+/// Minimum time between two entries in a shard's index from arrival times to log positions. Change feeds use that index
+/// to resume from a given time.
 pub const FEED_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of samples in a shard's timeline (its index from arrival times to log records). With this many, a
-/// feed that resumes after a day repeats at most a quarter of that day.
+/// Maximum number of entries in a shard's index from arrival times to log positions, which change feeds use to resume.
+/// With this many, a feed that resumes after a day repeats the changes of at most six hours.
 pub const FEED_SAMPLES_MAX: usize = 128;
-/// A feed request renews the clock's durable bound if the bound is older than this, so that the feed's watermark can
-/// advance. A renewal costs one sync of the log.
+/// How stale a change feed's resume time may become. That time cannot pass the hybrid clock's upper bound on disk. So
+/// if the bound is older than this, a feed request logs a new one, which costs one sync.
 pub const FEED_WATERMARK_STALE_AFTER: Duration = Duration::from_secs(1);
 /// Maximum memory of a shard's tail (its list of recent writes) for feeds, in bytes: enough for 25,000 short keys. A
 /// feed that is further behind is served by a store scan.
@@ -219,17 +227,19 @@ pub const FEED_REPLY_BYTES_MIN: usize = 4 * 1024;
 pub const FEED_STATE_BYTES: usize = 96;
 /// Maximum number of reads that a feed's client has in progress at one shard.
 pub const FEED_READS_PER_SHARD_MAX: usize = 256;
-/// Maximum number of lagging members for which a feed cursor stores a separate watermark (resume time).
+/// Maximum number of lagging members for which a change feed's cursor stores their own resume time. All other members
+/// share one.
 pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
 /// Minimum time between two cursors that a feed emits, so that a consumer has time to store each one.
 pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-/// The wait of a feed's `CHANGES` requests. An idle feed gets a new cursor this often.
+/// How long a change feed's long-poll request (`CHANGES`) waits for a change. An idle feed gets a new cursor this
+/// often.
 pub const FEED_WAIT: Duration = Duration::from_secs(10);
 /// How long a feed's lag stays visible in the metrics. It is longer than the usual scrape interval.
 pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);
 
-/// Target number of objects in a leaf of the hash tree, unless memory is short. A leaf is the smallest token range with
-/// a fingerprint in memory.
+/// Target number of objects in a leaf of the Merkle tree that repair uses, unless memory is short. A leaf is the
+/// smallest token range whose hash is kept in memory.
 pub const LEAF_OBJECTS: u64 = 32;
 /// Maximum depth of a replica group's hash tree: 8^6 leaves, which take 6 MiB.
 pub const LEAF_LEVEL_MAX: u32 = 6;
@@ -238,8 +248,8 @@ pub const FINGERPRINT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Hash tree leaves that no comparison has used for this time may be evicted. A running comparison uses them every few
 /// seconds.
 pub const LEAVES_UNUSED_AFTER: Duration = Duration::from_secs(60);
-/// Maximum number of hash tree leaves that a comparison sums in one turn of the event loop. This takes a few tenths of
-/// a millisecond.
+/// Maximum number of Merkle tree leaves whose hashes repair combines in one iteration of the event loop. This takes a
+/// few tenths of a millisecond.
 pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
 /// Maximum number of hash tree leaves whose fingerprints a comparison computes from the store in one step. Each leaf
 /// takes 96 bytes of memory during the step.
@@ -247,14 +257,17 @@ pub const LEAVES_READ_MAX: usize = 1024;
 /// Maximum memory of all repair comparisons of a shard, in bytes: the cached hash tree leaves, plus the leaves that
 /// each scan is reading.
 pub const COMPARISONS_BYTES_MAX: usize = FINGERPRINT_BYTES_MAX + (SURVEYS_MAX + PULLS_MAX) * LEAVES_READ_MAX * 96;
-/// Maximum number of times that repair splits a virtual node's range into eight parts: enough for 10^14 objects.
+/// Maximum depth to which repair subdivides a virtual node's token range. Each level splits a range into eight. This
+/// depth is enough for 10^14 objects.
 pub const PART_LEVEL_MAX: u32 = 15;
-/// Maximum number of concurrent repair pulls of one shard. One pull can work while another waits for an answer.
+/// Maximum number of repair pulls (fetches of missing data from another replica) that one shard runs concurrently. One
+/// pull can work while another waits for an answer.
 pub const PULLS_MAX: usize = 4;
 /// Maximum number of concurrent repair scans that a shard runs for its peers. Further requests get `Busy`.
 pub const SURVEYS_MAX: usize = 64;
-/// Maximum number of concurrent repair scans for one shard of a peer, so that no peer takes all capacity. It is twice
-/// the peer's limit of concurrent pulls, because the peer may have abandoned some of them.
+/// Maximum number of concurrent repair scans that a shard runs for a single remote shard, so that no peer takes all
+/// capacity. It is twice the number of repairs that the peer runs at once, because scans for repairs that it has
+/// abandoned may still be running.
 pub const SURVEYS_PEER_MAX: usize = 2 * PULLS_MAX;
 /// Maximum total size of the objects that repair scans for peers hold in memory, in bytes. It fits a few objects of the
 /// maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
@@ -267,89 +280,98 @@ pub const FEW_OBJECTS: u32 = 16;
 /// Approximate number of objects that a repair pull requests at a time. Merging them takes a few tenths of a
 /// millisecond, during which client requests wait.
 pub const WANTED_OBJECTS: u32 = 32;
-/// Maximum number of objects in an answer to a repair pull, if the receiver merges them one by one rather than filling
-/// in bulk.
+/// Maximum number of objects in one answer to a repair request, if the receiver merges them one by one. Bulk copies,
+/// which skip the merge, have a higher limit.
 pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
-/// Maximum number of hashes of recently written objects in one request of an incremental repair pull. It equals two
-/// pages of a store scan.
+/// Maximum number of object hashes in one request of an incremental repair. The requester sends the hashes of its
+/// recently written objects, so that the source can omit those objects. The limit equals two pages of a store scan.
 pub const NAMED_CHANGES: usize = 1024;
 /// Time limit of a repair scan for recently written objects, after which it returns a partial result. It is well below
 /// the requester's timeout, [`PULL_ANSWER_MIN`].
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
-/// The interval between incremental repair pulls of a replica group from a source replica for which there is a repair
-/// cursor. After a restart, only the keys written within the last interval need to be listed.
+/// The interval between incremental repairs of a replica group from one source replica. An incremental repair fetches
+/// only what the source has written since the previous one. After a restart, only the keys written within the last
+/// interval therefore need to be listed.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
-/// The number of a shard's earlier process runs whose repair cursors it still accepts. A replica that has missed more
-/// restarts must do a full comparison.
+/// A shard still accepts repair cursors (positions in its log) that it issued up to this many restarts ago. A replica
+/// with an older cursor must do a full comparison.
 pub const FORMER_RUNS_MAX: usize = 16;
-/// Maximum number of repair cursors that are saved across a restart. Each takes 50 bytes, and all must fit into 1 MiB.
-/// Without a saved cursor, a replica group is compared in full with that source replica.
+/// Maximum number of repair cursors that are saved across a restart. A cursor records how far one replica group is
+/// synchronized with one other replica; without it, the two must be compared in full. Each cursor takes 50 bytes, and
+/// all must fit into 1 MiB.
 pub const SAVED_PAIRS_MAX: usize = 20_000;
-/// Maximum number of parts (token ranges) in one request of a pull.
+/// Maximum number of token ranges whose objects repair requests from another replica in one message.
 pub const WANTED_PARTS_MAX: usize = 256;
-/// The answer to a pull is sent once its objects exceed this many bytes. A single object may be larger.
+/// A replica that answers a repair request stops adding objects once they exceed this many bytes. A single object may
+/// be larger.
 pub const OBJECTS_ANSWER_BYTES: usize = 1024 * 1024;
-/// Approximate number of objects in one request of a bulk fill, which stores them without merging. Processing them
-/// takes a few tenths of a millisecond.
+/// Approximate number of objects per request when repair copies a range in bulk, storing the objects without merging
+/// them. Processing them takes a few tenths of a millisecond.
 pub const FILL_OBJECTS: u32 = 256;
-/// Maximum number of objects in one answer to a pull. It is more than a pull requests, because the object counts of
-/// parts are estimates.
+/// Maximum number of objects in one answer to a repair request. It is more than a request aims for, because the
+/// requester can only estimate how many objects a token range holds.
 pub const OBJECTS_ANSWER_MAX: usize = 2 * FILL_OBJECTS as usize;
-/// The size of a batch of objects that a bulk fill writes directly to the sorted store, bypassing the log, in bytes.
-/// Another batch of this size can be collected during the write.
+/// The batch size, in bytes, when repair copies objects in bulk. Each batch is written directly to the sorted store,
+/// bypassing the log. The next batch can be collected during that write.
 pub const INGEST_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of objects in adjacent token ranges that a bulk fill combines into one request. The limit exists
-/// because, for each page, the source lists its memtable's keys in the whole combined range.
+/// When repair copies data in bulk, it joins adjacent token ranges into one request until they hold this many objects.
+/// Longer ranges would be slow, because for every page the source lists all keys that its memtable has in the whole
+/// range.
 pub const FILL_RANGE_OBJECTS: u32 = 8192;
-/// Maximum bytes of stored records in one message of a bulk fill.
+/// Maximum size of the stored records in one message when repair copies data in bulk, in bytes.
 pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
-/// The default rate of bulk fills for all shards of a node together, in bytes a second: two thirds of a link of 10 Gbit/s.
+/// The default rate at which all shards of a node together copy data in bulk from other replicas, in bytes per second.
+/// It is two thirds of a 10 Gbit/s link.
 pub const NODE_FILL_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(800 * 1024 * 1024).expect("it is more than 0");
 /// The delay before the data of virtual nodes that have moved away are dropped, so that several are dropped together.
 pub const DROP_VNODES_AFTER: Duration = Duration::from_millis(500);
-/// The time after which a bulk fill writes its buffered objects, even if they are few.
+/// When repair copies data in bulk, it writes the buffered objects to the store after this time, even if the batch is
+/// not full.
 pub const INGEST_AFTER: Duration = Duration::from_secs(1);
-/// The pause of a bulk fill when the store cannot keep up.
+/// How long repair pauses a bulk copy when the store cannot keep up with it.
 pub const INGEST_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum number of objects that a repair pull accepts for one part (token range). Larger parts are split and compared
 /// again, so only a misbehaving source exceeds this limit.
 pub const PART_OBJECTS_MAX: usize = LIST_ITEMS_MAX / 2;
 /// Maximum number of token ranges in one page of a scan.
 pub const SCAN_RANGES_MAX: usize = 512;
-/// Initial timeout for an answer to a repair pull. It doubles after each failure, because the source may have a lot to
-/// read. The source keeps the fingerprints that it has computed for the retry.
+/// Initial timeout for a repair request to another replica. It doubles after each failure, because that replica may
+/// have a lot to read. The replica keeps the hashes that it has already computed, so a retry has less to do.
 pub const PULL_ANSWER_MIN: Duration = Duration::from_secs(1);
-/// Maximum number of times that the timeout of a pull doubles. A lost request is retried after at most 8 seconds.
+/// Maximum number of times that the timeout of a repair request doubles. A lost request is therefore retried after at
+/// most 8 seconds.
 pub const PULL_PATIENCE_MAX: u8 = 3;
 /// Maximum duration of a repair pull, after which it is restarted. The objects already merged are kept. The limit keeps
 /// a source that always has more objects from blocking other pulls.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(600);
-/// The pause before a failed pull is retried.
+/// The pause before a failed repair pull (a fetch of missing data from another replica) is retried.
 pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The pause before retrying a repair pull that failed because the disk was full.
 pub const FULL_DISK_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum time for which new repair pulls avoid a source replica that has not answered.
 pub const SILENT_SOURCE_PAUSE_MAX: Duration = Duration::from_secs(4);
-/// The pause before repair pulls again from a source that lacked data or did not answer, unless something more urgent
-/// is due. Tombstones are kept until there has been a pull from every source at a time when it lacked nothing.
+/// The pause before repair pulls again from a replica that did not answer or was itself missing data. More urgent
+/// repairs may run sooner. The pull must be repeated, because tombstones are kept until a pull from every other replica
+/// has found that replica intact.
 pub const HEAR_WHOLE_AFTER: Duration = Duration::from_secs(2);
 /// The delay between losing contact with a replica and comparing data with the remaining replicas. It gives the lost
 /// replica's last writes time to arrive.
 pub const COMPARE_AFTER_LOSS: Duration = Duration::from_secs(1);
-/// The default interval between sweeps (cluster-wide rounds of tombstone expiry). A deleted object is purged by the
-/// third sweep after its deletion.
+/// The default interval between sweeps, the cluster-wide rounds that let tombstones expire. A deleted object is purged
+/// by the third sweep after its deletion.
 pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// The interval between full Merkle tree comparisons of a replica group with a source replica for which there is no
-/// repair cursor.
+/// The interval between full Merkle tree comparisons of a replica group with another replica. It applies where
+/// incremental repair is not possible, because no position in that replica's log is known.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
-/// The default rate at which a shard reads and merges for repair, in bytes a second: about a tenth of a core's time.
+/// The default rate at which a shard reads and merges data for repair, in bytes per second. This takes about a tenth of
+/// one CPU core.
 pub const REPAIR_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(32 * 1024 * 1024).expect("it is more than 0");
 /// The cost that the repair rate limiter charges for reading an object, in addition to its bytes: the equivalent of a
 /// few microseconds.
 pub const READ_COST_BYTES: u64 = 1024;
-/// The cost that the repair rate limiter charges for reading only an object's digest, in addition to the bytes of its
-/// key. It is the size of the object's entry in a summary. By default, a shard that is not busy lists about 350,000
-/// keys a second.
+/// The cost, in bytes, that the repair rate limiter charges for reading only an object's digest. The length of the key
+/// is added to it. At the default rate, a shard that is not busy lists about 350,000 keys a second. The value is the
+/// size of the object's entry in a scan summary.
 pub const LIST_COST_BYTES: u64 = 64;
 /// The cost that the repair rate limiter charges for merging an object, in addition to its bytes: lookup, log and
 /// memtable take 25 microseconds.
@@ -361,16 +383,16 @@ pub const REMOVE_COST_BYTES: u64 = 1024;
 pub const INGEST_COST_BYTES: u64 = 1024;
 /// The longest stretch of repair work without a pause. Client requests wait meanwhile.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);
-/// The load of a core, in percent, above which repair slows down, because client requests start to queue.
+/// The CPU load of a shard, in percent, above which repair slows down, because client requests start to queue.
 pub const BUSY_PERCENT: u8 = 80;
-/// Under any load, repair keeps at least its configured rate divided by this number, so that a lost disk is eventually
-/// refilled.
+/// Limits how far repair slows down under load: it never drops below its configured rate divided by this number. This
+/// ensures that a lost disk is eventually refilled.
 pub const PACE_LEAST_SHARE: u64 = 4;
 /// The number of load measurements over which throttled repair ramps back up to its full rate. Together they take a few
 /// seconds.
 pub const PACE_STEPS: u64 = 32;
-/// The hints of one virtual node may take at most the hint space divided by this number, so that one failed replica
-/// cannot use it all.
+/// Limits the hints for one virtual node to a fraction of the space for all hints: one part in this many. This keeps
+/// one failed replica from using up all the space.
 pub const HINT_VNODE_PART: u64 = 16;
 /// The default limit for all hints of a shard, in bytes.
 pub const HINT_BYTES_SHARD_MAX: u64 = 1024 * 1024 * 1024;
@@ -412,37 +434,37 @@ pub const LINK_LOOK_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Unused links between shards without common vnodes are closed after this time. Gossip opens such a link in every
 /// round, and each link costs heartbeats.
 pub const LINK_IDLE_AFTER: Duration = Duration::from_secs(10);
-/// The delay before a peer is notified that a one-way message to it was lost. The peer then compares its data, which
-/// would only add load while the queue is still full.
+/// The delay before a peer is told that a one-way message to it was lost. The peer reacts by comparing its data for
+/// repair. Without the delay, that would add load while the send queue is still full.
 pub const LINK_NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before an unreachable shard is dialled again. It doubles up to [`LINK_PAUSE_MAX`].
 pub const LINK_PAUSE_MIN: Duration = Duration::from_millis(50);
 pub const LINK_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The number of consecutive failed dials after which a shard counts as down for a long time. They take about seven
-/// seconds, or less while several addresses are being tried for its node.
+/// The number of consecutive failed dials after which a shard is considered to be in a long outage. That many dials
+/// take about seven seconds, or less if several addresses are being tried for its node.
 pub const LINK_FAILURES_LONG: u32 = 10;
 /// The initial time for which an address is skipped after the wrong node has answered there. It doubles with each
 /// attempt, because the node at that address logs every attempt.
 pub const ADDRESS_REST_MIN: Duration = Duration::from_secs(10);
 pub const ADDRESS_REST_MAX: Duration = Duration::from_secs(600);
-/// The extra delay before the shard with the higher `PeerShard` ID dials its peer. It covers a few round trips, so that
-/// the two sides rarely dial at the same time.
+/// When two shards need a link, the one with the higher ID waits this long before it dials. The delay covers a few
+/// round trips, so that the two sides rarely dial at the same time.
 pub const LINK_HEAD_START: Duration = Duration::from_millis(200);
 /// Maximum bytes of the messages that wait for links to open. Further messages are dropped.
 pub const LINKS_WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Shortest time between two rounds of gossip.
 pub const GOSSIP_ROUND_MIN: Duration = Duration::from_secs(1);
-/// The gossip interval per cluster member. The interval grows with the cluster, because a round sends a four-byte
-/// version for each member.
+/// The interval between gossip rounds is this duration times the number of members, but at least `GOSSIP_ROUND_MIN`. It
+/// grows with the cluster, because a round sends a four-byte version for each member.
 pub const GOSSIP_ROUND_PER_NODE: Duration = Duration::from_millis(2);
-/// The interval, per cluster member, at which a member repeats an unchanged state. It grows with the cluster, because
-/// every state is sent to all members.
+/// A member gossips its unchanged state again after this duration times the number of members, but no sooner than
+/// `GOSSIP_ROUND_MIN`. The interval grows with the cluster, because every state is sent to all members.
 pub const GOSSIP_SAY_AGAIN_PER_NODE: Duration = Duration::from_millis(30);
 /// Maximum number of member states that one gossip message carries, and that it requests. The rest follow later.
 pub const GOSSIP_NEWS_MAX: usize = 256;
-/// Maximum number of unreachable shards that a member reports: enough for all its peers in a rack, unless nodes have
-/// many cores.
+/// Maximum number of unreachable shards that a member lists in its gossip. That is enough to report a whole failed
+/// rack, unless nodes have many CPU cores.
 pub const GOSSIP_SILENT_MAX: usize = 64;
 /// The fan-out of urgent gossip: each receiver forwards the news to this many members. About one member in a hundred is
 /// missed, and gets the news in the next regular round.
@@ -468,8 +490,8 @@ pub const TOPOLOGY_ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Maximum number of members to which a new topology is pushed directly. The other members notice the new epoch and
 /// request the topology themselves.
 pub const TOPOLOGY_TOLD_MAX: usize = 16;
-/// Maximum number of votes on the next topology that are waiting to become durable. Above the limit, a proposer must
-/// repeat its request.
+/// Maximum number of a member's votes on a topology change that may be waiting to be written to disk. Further requests
+/// for a vote get no answer, and the proposer must repeat them.
 pub const AGREE_ANSWERS_MAX: usize = 32;
 
 /// The time after which a client may retry after `Busy`: a few group commits.
@@ -497,16 +519,18 @@ pub const TEXT_BYTES_MAX: usize = 255;
 /// their link with data traffic.
 pub const CALL_BODY_BYTES_MAX: usize = 256 * 1024;
 pub const NODES_MAX: usize = 4096;
-/// After a topology recovery, the epoch jumps to a multiple of this number. In a recovery, the remaining members decide
-/// in place of lost keepers (voting members).
+/// After a topology recovery, the epoch jumps to a multiple of this number. A recovery happens when most of the members
+/// that vote on topology changes are lost, and the remaining members decide in their place.
 pub const RECOVERY_EPOCHS: u64 = 1 << 48;
-/// When the members restore the votes of copied data directories, the epoch jumps to a multiple of this number. It is
-/// far larger than the number of epochs that the keepers (voting members) decide in the meantime. It is far smaller
-/// than [`RECOVERY_EPOCHS`], so that copies of abandoned directories cannot restore each other's votes in a later
-/// epoch.
+/// After a readmission, the topology epoch jumps to a multiple of this number. A readmission restores the votes of
+/// members that run on copied data directories.
+///
+/// The jump is far larger than the number of ordinary topology changes that can happen in the meantime. It is far
+/// smaller than [`RECOVERY_EPOCHS`], so that copies of directories that a recovery has abandoned cannot reach a later
+/// epoch by readmitting each other.
 pub const READMISSION_EPOCHS: u64 = 1 << 24;
-/// The largest valid epoch. No cluster reaches it, and no multiple of [`RECOVERY_EPOCHS`] fits above it. Messages with
-/// later epochs are ignored.
+/// The largest valid topology epoch; messages with a later one are ignored. No cluster reaches it. Above it, a recovery
+/// could not jump to the next multiple of [`RECOVERY_EPOCHS`] without overflow.
 pub const EPOCH_MAX: u64 = u64::MAX - RECOVERY_EPOCHS;
 pub const KEYSPACES_MAX: usize = 1024;
 

@@ -12,7 +12,8 @@ const MILLI_NANOS: u64 = 1_000_000;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Instant(pub u64);
 
-/// The time of an event: `instant` is for timeouts and deadlines, `wall` only for versions.
+/// The time of an event on two clocks. The monotonic `instant` is used for timeouts and deadlines, and the `wall` clock
+/// only for the timestamps of versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     pub instant: Instant,
@@ -23,12 +24,12 @@ pub struct Now {
 newtypes!(Instant);
 
 impl Instant {
-    /// The time `millis` after the fixed start.
+    /// The instant that is `millis` milliseconds after the origin of the monotonic clock.
     pub fn from_millis(millis: u64) -> Instant {
         Instant(millis.saturating_mul(MILLI_NANOS))
     }
 
-    /// Whole milliseconds since the fixed start.
+    /// The whole milliseconds since the origin of the monotonic clock.
     pub fn millis(self) -> u64 {
         self.0 / MILLI_NANOS
     }

@@ -13,7 +13,8 @@ pub enum Planted {
     AckOneShort,
     /// Planted bug: a node keeps its incarnation after an unclean restart, so it reuses dots (write IDs).
     DotReuseAfterRestart,
-    /// Planted bug: after a restart the hybrid clock starts from the wall clock alone, below its durable bound.
+    /// Planted bug: after a restart, the hybrid clock ignores the upper bound saved on disk and starts from the wall
+    /// clock, so it can go backwards.
     HlcBackwards,
     /// Planted bug: a put ignores its causal context.
     ContextIgnored,
@@ -33,10 +34,10 @@ pub enum Planted {
     HealedAfterOne,
     /// Planted bug: hints are deleted as soon as the first replica has them, instead of all replicas.
     HintsGoEarly,
-    /// Planted bug: data fetched by repair count as stored before they are durable. Other nodes then delete their
-    /// hints, and a range with lost data counts as repaired.
+    /// Planted bug: data fetched by repair count as stored before they are durable. As a result, other nodes delete
+    /// their hints too early, and a range with lost data counts as repaired too early.
     PulledBeforeSync,
-    /// Planted bug: the objects of a bulk fill count as stored before the store has written them.
+    /// Planted bug: objects that repair copies in bulk count as stored before the store has written them.
     FilledBeforeStored,
     /// Planted bug: during a ring change, a request needs a quorum only in the current ring, not also in the next one.
     NextRingIgnored,
@@ -46,29 +47,30 @@ pub enum Planted {
     RingReplacedEarly,
     /// Planted bug: a keeper (a member that votes on topology changes) accepts a ballot that it has promised to refuse.
     KeeperForgetsItsPromise,
-    /// Planted bug: a keeper (a member that votes on topology changes) still votes together with lost keepers after it
-    /// has agreed to a recovery without them.
+    /// Planted bug: a member has agreed to recover the topology without the lost voting members, but still takes part
+    /// in votes with them.
     LostKeepersDecide,
     /// Planted bug: the proposer of a topology change ignores proposals that were accepted earlier.
     ProposerIgnoresOthers,
     /// Planted bug: a replica that has lost data in a range does not send the range's remaining objects to other
     /// replicas.
     WoundedGivesNothing,
-    /// Planted bug: a fallback node keeps its actor ID after it has handed off and deleted its hints, so its new writes
-    /// appear to supersede those hints.
+    /// Planted bug: a fallback node keeps its actor ID (writer identity) after it has delivered and deleted its hints.
+    /// Its new writes then wrongly appear to supersede the versions in those hints.
     FallbackForgetsItsDots,
-    /// Planted bug: a read shares the answer of an earlier read that had already asked the replicas when it arrived.
+    /// Planted bug: a read shares the answer of an earlier read, although that earlier read asked the replicas before
+    /// the new one arrived.
     ReadJoinsLate,
     /// Planted bug: repair overwrites local objects instead of merging the fetched ones into them.
     PullOverwrites,
-    /// Planted bug: a replica that has lost objects keeps its repair cursors, and so fetches only objects newer than
-    /// them.
+    /// Planted bug: a replica that has lost objects keeps its record of how far it had synchronized with other
+    /// replicas. Repair then fetches only newer objects, and misses the lost ones.
     CursorOutlivesWound,
-    /// Planted bug: a repair source accepts cursors from before a bulk fill, although the filled objects have no log
-    /// sequence numbers.
+    /// Planted bug: a replica offers incremental repair from a position in its log, although it has since received
+    /// objects in bulk. Those objects bypassed the log, so the repair misses them.
     CursorOutlivesFill,
-    /// Planted bug: a register's coordinator skips the prepare phase for its next ballot, although a later ballot has
-    /// been chosen since.
+    /// Planted bug: a register's coordinator keeps its cached record after using it to skip the prepare phase. It can
+    /// then skip that phase again with the same, outdated ballot.
     BallotTwice,
     /// Planted bug: a register is written under an arbitrary ballot without a prepare phase.
     NotAskedFirst,
@@ -89,7 +91,7 @@ pub enum Planted {
     TransactionUnordered,
     /// Planted bug: the rest of a Redis transaction is dropped when its client disconnects.
     TransactionAbandoned,
-    /// Planted bug: the Redis command `WATCH` misses a value that was set and then deleted again.
+    /// Planted bug: the Redis command `WATCH` does not notice a change if the key was set and then deleted again.
     WriteLeavesNoTrace,
     /// Planted bug: a key listing skips keys that did not fit into a replica's answer.
     ListSkipsKeys,
@@ -104,7 +106,8 @@ pub enum Planted {
     PromiseBeforeDurable,
     /// Planted bug: repair overwrites a register's record although the replica has promised a higher ballot.
     CopyBreaksPromise,
-    /// Planted bug: a register record fetched by repair counts as merged although the replica refused it.
+    /// Planted bug: repair treats a register record that it has fetched as merged, although the local replica refused
+    /// to store it.
     RefusedCopyCounts,
     /// Planted bug: reads return expired values.
     ExpiredIsServed,
@@ -112,25 +115,27 @@ pub enum Planted {
     ExpiresEarly,
     /// Planted bug: a coordinator reports an expired register as absent before the replicas have agreed on the expiry.
     ExpiryNotAgreed,
-    /// Planted bug: a deleted object is purged too early, by the first sweep (round of tombstone expiry).
+    /// Planted bug: a deleted object is purged too early, in the first cluster-wide round of tombstone expiry after its
+    /// deletion.
     GoneAtFirstSweep,
     /// Planted bug: deleted objects are purged while a member still holds hints.
     HintsHoldUpNoSweep,
-    /// Planted bug: a replica keeps objects that were resurrected by a loss of data, although other replicas have
-    /// purged them.
+    /// Planted bug: after a data loss has brought back deleted objects on a replica, repair keeps them, although the
+    /// other replicas have purged them.
     DoubtIgnored,
     /// Planted bug: a node without any credentials can join the cluster.
     StrangerAdmitted,
     /// Planted bug: passwords and the keys of certificate authorities are sent to a member that was removed.
     SecretsTold,
-    /// Planted bug: the clock's durable bound is always set 400 ms ahead, however long the disk takes to sync it.
+    /// Planted bug: the hybrid clock's upper bound is always set only 400 ms ahead, even if the disk takes longer than
+    /// that to persist it.
     BoundIgnoresSlowDisk,
     /// Planted bug: a node that reaches too few replicas for a quorum does not report that.
     MissingQuorumUnreported,
     /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
-    /// Planted bug: a watch's position counts as up to date although it predates a restart, a loss of data or a
-    /// topology change.
+    /// Planted bug: a shard treats a watch client as up to date, although the client's resume position is from before a
+    /// restart, a data loss or a topology change.
     TailOutlivesRestart,
     /// Planted bug: a watch client reads a changed key at any replica, instead of the replica that sent the
     /// notification.
@@ -139,25 +144,27 @@ pub enum Planted {
     NoWriteBack,
     /// Planted bug: the write-back after a quorum read treats the read's replies as write acknowledgements.
     WriteBackCountsReads,
-    /// Planted bug: a watch client reports a key as `Current` based on replies from different epochs, or from a time
-    /// when keys were moving.
+    /// Planted bug: a watch client reports a key as up to date (`Current`) on invalid evidence: replies from different
+    /// topology epochs, or replies sent while keys were moving between nodes.
     CurrentAcrossEpochs,
-    /// Planted bug: a feed's position counts as up to date although it predates a restart, a loss of data or a ring
-    /// change.
+    /// Planted bug: a shard treats a change feed as up to date, although the feed's resume position is from before a
+    /// restart, a data loss or a ring change.
     FeedTailOutlivesRestart,
-    /// Planted bug: a store scan for a feed skips objects that arrived without a log record, as in a bulk fill.
+    /// Planted bug: a store scan for a change feed skips objects that have no log record, such as those that repair has
+    /// copied in bulk.
     FillNeverNotifies,
-    /// Planted bug: a store scan for a feed takes its watermark (resume time) and position after its last page instead
-    /// of its first.
+    /// Planted bug: after a store scan, a change feed resumes from the time at which the scan ended instead of the time
+    /// at which it began. It can then miss writes made during the scan.
     WatermarkAtScanEnd,
     /// Planted bug: a feed's cursor advances before the keys in the notifications have been read.
     CursorBeforeEvents,
     /// Planted bug: a feed's cursor omits the separate resume times of members that lag behind.
     CursorForgetsAbsent,
-    /// Planted bug: a shard resumes a feed from a cursor that is so old that later tombstones may have been purged.
+    /// Planted bug: a shard resumes a change feed from a cursor that is too old. The feed can miss deletions whose
+    /// tombstones have been purged since.
     NoReset,
-    /// Planted bug: a feed's watermark (resume time) is the wall clock time, even if that exceeds the clock's durable
-    /// bound.
+    /// Planted bug: a change feed's resume time is taken from the wall clock, even if that is later than the hybrid
+    /// clock's upper bound on disk.
     WatermarkNotDurable,
 }
 

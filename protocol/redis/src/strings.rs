@@ -101,7 +101,8 @@ pub(crate) fn overwrite(
     Ok(())
 }
 
-/// Gives a new value the default expiry of its keyspace. An existing value keeps its own.
+/// Prepares a key for a write: if the key has no value yet, gives it the default expiry of its keyspace. An existing
+/// value keeps its own expiry.
 pub(crate) fn prepare(moment: &Moment, state: &mut KeyState) {
     if state.value.is_none() {
         state.expires_at = moment.fresh_expiry();

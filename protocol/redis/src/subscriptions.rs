@@ -42,7 +42,7 @@ impl Subscription {
 }
 
 impl Subscriptions {
-    /// The numbers of channels and patterns.
+    /// Returns the number of subscribed channels and the number of subscribed patterns.
     pub(crate) fn counts(&self) -> [usize; 2] {
         [self.channels.len(), self.patterns.len()]
     }

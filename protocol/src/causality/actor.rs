@@ -1,4 +1,4 @@
-//! Actors: the identities under which nodes create dots.
+//! Actors: the identities under which nodes write. Every dot (unique write ID) contains one.
 
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 use crate::node::NodeId;
@@ -23,7 +23,7 @@ impl ActorId {
         (u64::from(self.node.0) << 32) | u64::from(self.incarnation.0)
     }
 
-    /// The inverse of [`ActorId::to_u64`].
+    /// Unpacks an actor ID from a `u64` that [`ActorId::to_u64`] has returned.
     pub fn from_u64(number: u64) -> ActorId {
         ActorId { node: NodeId((number >> 32) as u32), incarnation: Incarnation(number as u32) }
     }

@@ -3,8 +3,8 @@
 use super::{ActorId, Dot};
 use crate::encoding::fields;
 
-/// The Paxos ballot of one attempt to write a register. The ballots of a key are unique, like dots. They are ordered by
-/// topology epoch first, because promises from an older epoch do not count.
+/// The Paxos ballot of one attempt to write a register. No two attempts on a key have the same ballot. Ballots are
+/// ordered by topology epoch first, because promises from an older epoch do not count.
 ///
 /// The default value is lower than the ballot of any attempt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -17,16 +17,19 @@ pub struct Ballot {
 fields!(Ballot: epoch, dot);
 
 impl Ballot {
-    /// The next ballot of the same coordinator. It needs no prepare phase if this ballot has a quorum.
+    /// Returns the next ballot of the same coordinator. If a quorum has accepted this ballot, the next one can skip the
+    /// Paxos prepare phase.
     #[must_use]
     pub fn successor(mut self) -> Ballot {
         self.dot.hlc.0 = self.dot.hlc.0.saturating_add(1);
         self
     }
 
-    /// Returns a version for intermediate values, which were written under this ballot and overwritten within the same
-    /// attempt. No register ever stores this version. It sorts after all versions from before the attempt, because no
-    /// other actor of the same node has created a dot with that timestamp.
+    /// Returns the version to report for a value that was written under this ballot and then overwritten in the same
+    /// Paxos attempt. No register ever stores this version.
+    ///
+    /// The result is this ballot with its actor ID lowered by one. It still sorts after all versions from before the
+    /// attempt, because no other actor of the same node has used that timestamp.
     #[must_use]
     pub(crate) fn replaced(mut self) -> Ballot {
         self.dot.actor = ActorId::from_u64(self.dot.actor.to_u64().saturating_sub(1));

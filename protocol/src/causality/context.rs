@@ -12,7 +12,7 @@ use crate::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
 use crate::ring::Token;
 
 const VERSION: u8 = 1;
-/// The format version byte of a register's context.
+/// The format version byte of a causal context that belongs to a register (a linearizable key).
 const REGISTER_VERSION: u8 = 2;
 /// Size of a context's header: format version, token and number of entries.
 const HEADER_BYTES: usize = 1 + 4 + 2;
@@ -29,11 +29,11 @@ pub enum ContextError {
     OtherKey,
 }
 
-/// Decodes the context of the key with `token`. Only the exact bytes of a reply are accepted.
+/// Decodes the causal context that a client has sent for the key with `token`. The bytes must be exactly those that the
+/// client received in a reply. The empty string is the empty context.
 ///
-/// Bytes: `u8 version = 1 | u32 token_low | u16 entries | entries x (u64 actor, u64 hlc) | u32 CRC32C of all before`,
-/// little-endian, 1 to [`ACTORS_MAX`] entries strictly ascending by actor, no time of 0.
-/// The empty string is the empty context.
+/// Layout (little-endian): `u8 version = 1 | u32 token_low | u16 entries | entries x (u64 actor, u64 hlc) | u32 CRC32C
+/// of all before`. There are 1 to [`ACTORS_MAX`] entries, strictly ascending by actor, and no `hlc` is 0.
 pub fn decode_context(bytes: &Bytes, token: Token) -> Result<VersionVector, ContextError> {
     if bytes.is_empty() {
         return Ok(VersionVector::default());
@@ -71,9 +71,10 @@ pub(crate) fn append(token_low: u32, entries: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&checksum.to_le_bytes());
 }
 
-/// Validates the context of a register and returns its payload, or `None` if the context is empty.
+/// Validates the causal context that a client has sent for a register. Returns its payload, which encodes the version
+/// that the client has seen, or `None` if the context is empty.
 ///
-/// Bytes: `u8 version = 2 | u32 token_low | what was seen | u32 CRC32C of all before`.
+/// Layout: `u8 version = 2 | u32 token_low | payload | u32 CRC32C of all preceding bytes`.
 pub(crate) fn open_register(bytes: &Bytes, token: Token) -> Result<Option<Bytes>, ContextError> {
     if bytes.is_empty() {
         return Ok(None);
@@ -89,7 +90,7 @@ pub(crate) fn open_register(bytes: &Bytes, token: Token) -> Result<Option<Bytes>
     }
 }
 
-/// Appends the context of a register's key.
+/// Appends the causal context of a register to `out`. `seen` is the encoded version that the client is to send back.
 pub(crate) fn append_register(token_low: u32, seen: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     out.push(REGISTER_VERSION);

@@ -36,7 +36,7 @@ impl<'a> EncodedVector<'a> {
         self.0.iter().map(entry)
     }
 
-    /// Does the vector cover this dot?
+    /// True if this version vector includes the write `dot`: its entry for the dot's actor is at least the dot's time.
     #[inline]
     pub(crate) fn covers(&self, dot: Dot) -> bool {
         let place = self.0.binary_search_by_key(&dot.actor, |bytes| entry(bytes).0);

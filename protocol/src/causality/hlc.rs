@@ -5,7 +5,7 @@
 //! passes an upper bound that is stored on disk: after a restart it continues from that bound, so that no timestamp is
 //! issued twice.
 //!
-//! This module is pure: time is an argument, and the core writes the bound to the log.
+//! This module does no I/O: the current time is an argument, and the caller writes the bound to the log.
 
 use crate::encoding::newtypes;
 use crate::limits::{CLOCK_SKEW_MAX, HLC_BOUND_AHEAD};
@@ -75,30 +75,35 @@ pub enum ClockError {
     /// An observed time is too far ahead of this node's wall clock, or the wall clock was set back. A retry may succeed
     /// on another node, or here once the wall clock has caught up.
     TooFarAhead,
-    /// The durable bound must be raised first, to [`HybridClock::bound_wanted`].
+    /// The clock has reached the upper bound that is stored on disk. The caller must first persist a higher bound,
+    /// which [`HybridClock::bound_wanted`] returns.
     BoundReached,
 }
 
 /// The hybrid logical clock of one shard.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
-    /// The latest time returned or observed.
+    /// The latest timestamp that this clock has issued or observed.
     last: Hlc,
     bound: Hlc,
-    /// Extra time added to each new bound, to allow for a disk that is slow to make bounds durable.
+    /// Extra time added to each new upper bound of the clock. It allows for a slow disk, which takes long to persist
+    /// the bound.
     lead: Duration,
 }
 
 impl HybridClock {
-    /// Creates a clock that starts at `bound`, the durable bound that the clock never passed before the restart.
+    /// Creates a clock that starts at `bound`, the upper bound recovered from disk. No timestamp issued before the
+    /// restart is later than it.
     pub fn new(bound: Hlc) -> HybridClock {
         let last = if is_planted(Planted::HlcBackwards) { Hlc::default() } else { bound };
         HybridClock { last, bound, lead: Duration::ZERO }
     }
 
-    /// Returns a time that is later than all times returned or observed, and not before the wall clock. Fails with
-    /// `BoundReached` if it would pass the durable bound, and with `TooFarAhead` if it would pass the wall clock by
-    /// more than [`CLOCK_SKEW_MAX`], because peers would refuse it.
+    /// Issues a new timestamp. It is later than all timestamps issued or observed so far, and not earlier than the wall
+    /// clock.
+    ///
+    /// Fails with `BoundReached` if the timestamp would exceed the upper bound stored on disk. Fails with `TooFarAhead`
+    /// if it would be more than [`CLOCK_SKEW_MAX`] ahead of the wall clock, because peers would refuse it.
     pub fn tick(&mut self, now: Now) -> Result<Hlc, ClockError> {
         let next = self.next(now);
         check_skew(now, next)?;
@@ -110,11 +115,11 @@ impl HybridClock {
         Ok(next)
     }
 
-    /// Advances the clock so that all future ticks are later than `seen`. Fails, leaving the clock unchanged, if `seen`
-    /// is more than [`CLOCK_SKEW_MAX`] ahead of the wall clock.
+    /// Advances the clock so that all future timestamps are later than `seen`. Fails, leaving the clock unchanged, if
+    /// `seen` is more than [`CLOCK_SKEW_MAX`] ahead of the wall clock.
     ///
-    /// Before the tick for a put, the core observes the stored object ([`EncodedObject::latest`]) and the writer's
-    /// context. The durable bound does not cover observed times, so after a restart the clock may be behind them.
+    /// Before a shard timestamps a put, it calls this for the stored object ([`EncodedObject::latest`]) and for the
+    /// writer's causal context. Observed times are not persisted, so after a restart the clock may be behind them.
     ///
     /// [`EncodedObject::latest`]: crate::object::EncodedObject::latest
     pub fn observe(&mut self, now: Now, seen: Hlc) -> Result<(), ClockError> {
@@ -129,8 +134,8 @@ impl HybridClock {
         self.last = self.last.max(seen);
     }
 
-    /// The next clock bound to persist, if less than half of [`HLC_BOUND_AHEAD`] is left before the current bound.
-    /// Always `Some` after `BoundReached`.
+    /// Returns a higher upper bound for the clock, which the caller must persist. A new bound is due when the clock is
+    /// within half of [`HLC_BOUND_AHEAD`] of the current one. After a `BoundReached` error the result is always `Some`.
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
         // Cap the new bound at the tolerated clock skew, as `tick` does, so that a node that restarts at its bound can
@@ -154,12 +159,12 @@ impl HybridClock {
         check_skew(now, self.next(now)).is_err()
     }
 
-    /// The latest time returned or observed.
+    /// The latest timestamp that this clock has issued or observed.
     pub fn last(&self) -> Hlc {
         self.last
     }
 
-    /// The durable upper bound, which no tick may exceed.
+    /// The clock's upper bound, as stored on disk. The clock issues no later timestamp.
     pub fn bound(&self) -> Hlc {
         self.bound
     }

@@ -22,7 +22,7 @@ impl VersionVector {
         VersionVector(entries)
     }
 
-    /// Does the vector cover this dot?
+    /// True if this version vector includes the write `dot`: its entry for the dot's actor is at least the dot's time.
     pub fn covers(&self, dot: Dot) -> bool {
         EncodedVector::from_checked(&self.0).covers(dot)
     }

@@ -9,6 +9,9 @@
 //! agreed ──failed──► first of `join` ──failed──► agreed ──► second ──► agreed ──► …
 //!                            ╰──the member answers──► found: dialled there until that fails, or the members agree on another address
 //! ```
+//! The diagram shows the order of the dials. Once the member answers at an address, that address is used until it fails
+//! or the members agree on another one.
+//!
 //! Every second dial goes to the agreed address, because a member that was briefly unreachable is still there, and each
 //! dead address costs seconds.
 //!
@@ -43,7 +46,8 @@ pub(super) struct Addresses {
     members: BTreeMap<NodeId, Search>,
 }
 
-/// The number of failed dials that have advanced the search for a member.
+/// The progress of the search for a member's address: the number of failed dials that have moved the search on to
+/// another address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct SearchStep(u32);
 
@@ -60,8 +64,8 @@ struct Search {
     /// True if the next dial goes to the member's agreed address, before the next seed address is tried.
     is_agreed_due: bool,
     step: SearchStep,
-    /// The seed addresses at which the wrong node answered, keyed by position. The value says how often that happened,
-    /// and until when the address is skipped.
+    /// The seed addresses at which the wrong node answered, keyed by their position in the seed list. Each value holds
+    /// the number of such answers, and the time until which the address is skipped.
     refusals: BTreeMap<usize, (u32, Instant)>,
 }
 
@@ -96,8 +100,8 @@ impl Addresses {
         }
     }
 
-    /// Returns the next address to dial for `node`, and whether that dial continues a search in progress. Skips an
-    /// address at which another member has answered, as long as `is_linked` is true for that member.
+    /// Returns the next address to dial for `node`, and whether a search for the node's address is in progress. An
+    /// address is skipped if another member has answered there and is still connected, according to `is_linked`.
     pub(super) fn choose(&self, node: NodeId, is_linked: impl Fn(NodeId) -> bool, now: Instant) -> (Arc<str>, bool) {
         let Some(search) = self.members.get(&node) else { return ("".into(), false) };
         if let Some(repeated) = &search.repeated {
@@ -135,15 +139,16 @@ impl Addresses {
         }
     }
 
-    /// Directs dials to `node` to `address` until [`Addresses::failed`] is called for it, or the search ends.
+    /// Makes all dials to `node` use `address`. This lasts until [`Addresses::failed`] reports a failure at that
+    /// address, or the search for the node ends.
     pub(super) fn repeat(&mut self, node: NodeId, address: Arc<str>) {
         if let Some(search) = self.members.get_mut(&node) {
             search.repeated = Some(address);
         }
     }
 
-    /// Ends the search for `node`, because a link exists or none is needed. The next search begins at the agreed
-    /// address.
+    /// Stops searching for the address of `node`, because a link to it exists or none is needed. The next search starts
+    /// again at the address recorded in the topology.
     pub(super) fn end_search(&mut self, node: NodeId) {
         if let Some(search) = self.members.get_mut(&node) {
             (search.next, search.is_agreed_due, search.repeated) = (0, false, None);
@@ -152,8 +157,8 @@ impl Addresses {
 
     /// Records a failed dial to `node` at `address`. `is_refused` means that a different node answered.
     ///
-    /// Returns true if `node` has probably moved to its agreed address: it used to answer at `address`, and the agreed
-    /// address is a different one.
+    /// Returns true if `node` has probably moved to the address recorded in the topology. That is assumed if the node
+    /// used to answer at `address`, and the topology has a different one.
     pub(super) fn failed(
         &mut self,
         node: NodeId,
@@ -187,7 +192,8 @@ impl Addresses {
     }
 }
 
-/// How long an address is skipped after another node has answered there `times` times before.
+/// Returns how long to skip an address at which the wrong node has answered. `times` counts the earlier such answers;
+/// each one doubles the pause, up to a maximum.
 fn rest(times: u32) -> Duration {
     (ADDRESS_REST_MIN * (1 << times.min(16))).min(ADDRESS_REST_MAX)
 }

@@ -12,8 +12,9 @@ use crate::ring::{Copies, ReplicaGroup, VNode, shard_of};
 use crate::view::ClusterView;
 
 /// Returns the counterparts of the local shard `own`: the shards of other nodes that own the same slices of the ring.
-/// `shards` is this node's shard count. The map's value is true if both nodes are replicas of a virtual node that the
-/// two shards share.
+/// `shards` is this node's shard count.
+///
+/// A counterpart maps to true if it and `own` hold replicas of at least one common virtual node.
 pub(super) fn counterparts(
     view: &ClusterView,
     own: ShardIndex,

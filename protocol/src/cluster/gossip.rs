@@ -4,10 +4,15 @@
 //! each round:  versions ──► a random member ──► newer states, and requests for others ──► requested states
 //! urgent:      states ──► five random members, which do the same if the states were new to them
 //! ```
+//! In each round, a member sends the version numbers of the reports that it knows to a random member, and the two
+//! exchange the reports that either lacks. Urgent reports are pushed to five random members without waiting for a
+//! round.
+//!
 //! Each member reports only its own state, and numbers its reports. Others pass on the latest one. Gossip decides
 //! nothing: suspected nodes are only asked later than others, and no quorum depends on it.
 //!
-//! This module is pure: time, a random seed and the state of this node are arguments, and the caller sends the messages.
+//! This module is pure: time, a random seed and the state of this node are arguments, and the caller sends the
+//! messages.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,9 +69,9 @@ struct Heard {
 }
 
 impl Gossip {
-    /// Creates a gossip state without any reports. `seed` should differ from node to node. `first`, this node's initial
-    /// report version, should be later than all its versions before a restart, so that peers accept the first report as
-    /// new.
+    /// Creates a gossip state without any status reports. `seed` seeds the random choice of peers, and should differ
+    /// from node to node. `first` is the version number of this node's first report. It should exceed all versions used
+    /// before a restart, so that peers accept the report as new.
     pub fn new(view: &ClusterView, seed: u64, first: Version, now: Instant) -> Gossip {
         let mut gossip = Gossip {
             epoch: 0,
@@ -148,7 +153,7 @@ impl Gossip {
         (GOSSIP_ROUND_PER_NODE * self.members.len() as u32).max(GOSSIP_ROUND_MIN)
     }
 
-    /// Time after which a member repeats its report, if nothing urgent made it report earlier.
+    /// The interval at which a member gossips its status again even though nothing urgent has changed.
     fn say_again_after(&self) -> Duration {
         (GOSSIP_SAY_AGAIN_PER_NODE * self.members.len() as u32).max(GOSSIP_ROUND_MIN)
     }

@@ -26,9 +26,9 @@ pub fn hello(greeting: PeerGreeting, target: PeerShard, view: &ClusterView, clus
 /// Validates a peer's handshake message `hello` against this node and its `cluster`, and returns the protocol version
 /// for the link.
 ///
-/// The caller's key may differ from the agreed key of the member that it claims to be. This happens when a member
-/// returns with a new key after losing its data directory; the members agree on that key later. Such a caller must pass
-/// the same checks as a new node.
+/// The peer's TLS key may differ from the one that the topology records for it. This happens when a member has lost its
+/// data directory and returns with a new key, which the topology records only later. Such a peer must pass the same
+/// checks as a new node.
 ///
 /// # Errors
 /// The reason why the connection is rejected.

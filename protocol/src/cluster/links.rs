@@ -58,12 +58,12 @@ pub enum LinkAction {
     Dial {
         to: PeerShard,
         address: Arc<str>,
-        /// The timestamp to send in the handshake greeting, regardless of how long it takes to connect.
+        /// The timestamp to put in the handshake message. It is sent unchanged, however long it takes to connect.
         at: Instant,
     },
     Say {
         link: Ticket,
-        /// The epoch in which the message was planned.
+        /// The topology epoch that was current when the message was created.
         epoch: u64,
         message: PeerMessage,
     },
@@ -260,8 +260,8 @@ impl Links {
         self.open.get(link).map_or(PeerVersion::LOWEST, |link| link.version)
     }
 
-    /// True if `node` has refused a dial without TLS, so that the next dial uses TLS. A node may refuse for other
-    /// reasons, so a refusal of the TLS dial resets this to false.
+    /// True if `node` has refused a connection without TLS; the next dial then uses TLS. If the node refuses that dial
+    /// too, the cause may not be TLS, so this becomes false again.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }
@@ -303,9 +303,10 @@ impl Links {
     }
 }
 
-/// Builds the action that notifies a previously unreachable peer that it may have missed messages. The peer may not
-/// have noticed the outage: if it only stalled, or only one direction was cut, it saw the old link as open until the
-/// new one opened.
+/// Builds the action that tells a previously unreachable peer that it may have missed messages.
+///
+/// The peer may not have noticed the outage itself. If it was only stalled, or only one direction was cut, the old link
+/// seemed to it to be open the whole time.
 fn missed(link: Ticket, epoch: u64) -> LinkAction {
     LinkAction::Say { link, epoch, message: PeerMessage::Missed }
 }

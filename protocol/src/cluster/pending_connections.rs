@@ -98,7 +98,7 @@ impl PendingConnections {
         late
     }
 
-    /// Counts a new connection. Returns false if it exceeds the limit.
+    /// Counts a new connection from `source` towards the rate limit. Returns false if the limit is exceeded.
     fn count(&mut self, source: Source, now: Instant) -> bool {
         let second = now.0 / 1_000_000_000;
         if second != self.second {

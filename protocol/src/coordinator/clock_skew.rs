@@ -69,9 +69,9 @@ impl ClockSkew {
         self.peers.retain(|peer| is_member(peer.node));
     }
 
-    /// How far this node's clock is ahead of its peers' clocks, in milliseconds: the median over the peers heard from
-    /// recently. With an even number of peers, the middle value closer to zero is used, so that one wrong clock among
-    /// two peers has no effect.
+    /// Returns how far this node's clock is ahead of its peers' clocks, in milliseconds. The result is the median over
+    /// the peers that have recently sent a message. With an even number of peers, the middle value closer to zero is
+    /// used. That way, one wrong clock among two peers has no effect.
     pub(crate) fn ahead_millis(&self, now: Now) -> i64 {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
         let mut offsets: Vec<i64> = heard.map(|peer| peer.offset_millis.max(peer.offset_millis_before)).collect();
@@ -82,8 +82,8 @@ impl ClockSkew {
         middle.min_by_key(|offset| offset.unsigned_abs()).map_or(0, |offset| -offset)
     }
 
-    /// The recently heard peers with so much clock skew against this node that either side may refuse the other's
-    /// versions.
+    /// Returns the peers whose clocks differ so much from this node's that either side may refuse the other's writes.
+    /// Only peers that have recently sent a message are considered.
     pub(crate) fn far_peers(&self, now: Now) -> Vec<NodeId> {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
         heard.filter(|peer| peer.is_far()).map(|peer| peer.node).collect()

@@ -51,16 +51,17 @@ pub(crate) struct CoreState {
     pub(crate) hedging: Hedging,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
-    /// The operations that are loading a key for queued writes, by the key's token. If two keys have the same token,
-    /// their writes merely share a queue.
+    /// The operations that are loading a key from the store while writes to that key wait, indexed by the key's token.
+    /// If two keys have the same token, their writes share a queue, which is harmless.
     pub(crate) loading: BTreeMap<Token, Ticket>,
     pub(crate) repair: RepairState,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
-    /// This shard's answers to its own key listing requests, queued until the end of the current event.
+    /// The answers that this shard, as a replica, gives to key listings that it coordinates itself. They are queued
+    /// until the end of the current event.
     pub(crate) key_answers: Vec<(Ticket, KeyAnswer)>,
-    /// Replies to the gets that a key listing starts where replicas disagree, each with the key's index in the listing.
-    /// Queued until the end of the current event.
+    /// Replies to the gets that a key listing uses to check keys on which replicas disagree. Each has the index of its
+    /// key in the listing. They are queued until the end of the current event.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) watches: Watches,
     pub(crate) feeds: Feeds,
@@ -133,8 +134,8 @@ impl Context<'_> {
         self.effects.push(Effect::Scan { ticket, ranges, whole: false, keyspace: Some(keyspace) });
     }
 
-    /// Appends the new object of `key` to the log. If the clock needs a higher bound, the bound is appended first:
-    /// after a crash the clock must not start earlier than a stored object.
+    /// Appends the new object of `key` to the log. If the hybrid clock needs a higher upper bound, that bound is logged
+    /// first. Otherwise the clock could restart after a crash at a time earlier than the object's timestamp.
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
         debug_assert_eq!(Some(group), self.state.group(key), "the group is that of the current view");
         self.raise_bound();
@@ -173,7 +174,8 @@ impl Context<'_> {
         }
     }
 
-    /// Renews the clock's upper bound while the disk is slow, even if there are no writes.
+    /// Logs a new upper bound for the hybrid clock while the disk is slow, even if there are no writes. A later write
+    /// then need not wait for the bound to be synced.
     pub(crate) fn renew_bound_on_slow_disk(&mut self) {
         let state = &self.state;
         if state.clock.wants_renewal() && !state.is_stopping && state.durability.check_append(false).is_ok() {
@@ -196,9 +198,9 @@ impl Context<'_> {
         self.await_durable(self.state.durability.appended(), ticket)
     }
 
-    /// Returns `object` as readers see it now: expired values count as deleted. The stored bytes stay unchanged, so
-    /// that replicas with different clocks store identical objects. Fails for an expiring object while this node's
-    /// clock is skewed.
+    /// Returns `object` as readers see it now, with expired values shown as deleted. The stored bytes stay unchanged,
+    /// so that replicas with different clocks store identical objects. Fails if the object has an expiry time and this
+    /// node's clock is known to be wrong.
     #[inline]
     pub(crate) fn at_present(&mut self, object: EncodedObject) -> Result<EncodedObject, Refusal> {
         match object.expires_at() {

@@ -11,12 +11,13 @@ use crate::planted::{Planted, is_planted};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
-/// The waiter for a log record.
+/// Something that is waiting for a log record to become durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Waiter {
     /// An operation that can reply once the record is durable.
     Operation(Ticket),
-    /// A clock bound. The hybrid clock may advance up to it once the record is durable.
+    /// A new upper bound for the hybrid logical clock. The clock may advance up to it once the bound's log record is
+    /// durable.
     Bound(Hlc),
 }
 
@@ -56,8 +57,8 @@ impl Durability {
         lsn <= self.durable || is_planted(Planted::AckBeforeDurable)
     }
 
-    /// Queues `waiter` until `lsn` is durable. Writers arrive in log order and are pushed at the end. Only reads of a
-    /// record that is still being written are inserted in between.
+    /// Queues `waiter` until log record `lsn` is durable. The queue is sorted by record number. Writes arrive in that
+    /// order, so they go to the end. Only a read of a record that is not durable yet has to be inserted in the middle.
     pub(crate) fn park(&mut self, lsn: Lsn, waiter: Waiter) {
         match self.parked.back() {
             Some((last, _)) if lsn < *last => {

@@ -7,6 +7,10 @@
 //!    │  ╲──refused, and the view has changed──► restarted
 //!    ╰──deadline, or link down──► unknown (it may have been written)
 //! ```
+//! The target's reply is normally passed on to the client. After a refusal that is specific to the target, the next
+//! node is tried. After a refusal and a topology change, the request starts over. Without a reply, the outcome is
+//! unknown.
+//!
 //! A target may have executed the write. So the write is sent to another node only if the target replies that it had no
 //! effect.
 

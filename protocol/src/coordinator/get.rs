@@ -7,6 +7,9 @@
 //!    │──answers differ──► merging: R in full, merged ────────────────────────────╯
 //!    ╰──too few left, or the deadline──► refused (a read changes nothing)
 //! ```
+//! The get replies once R replicas (the read quorum) agree and one of them has sent the full object. If replicas are
+//! slow, it asks the remaining ones too (hedging). It is refused if too few replicas are left to form the quorum.
+//!
 //! The local copy is read first, and counts as an answer once it is durable. In a sloppy quorum, fallback nodes are
 //! asked in place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets
 //! of one key can share an answer: see [`super::sharing`].
@@ -56,15 +59,16 @@ pub(crate) struct Get {
     is_merging: bool,
     /// The merge of the full objects received so far.
     object: Option<EncodedObject>,
-    /// The object of each replica that has answered in full, by preference list index. Filled only while merging.
+    /// The full object that each replica has returned, with the replica's index in the preference list. It is collected
+    /// only after the replicas' answers have turned out to differ.
     told: Vec<(usize, Option<EncodedObject>)>,
     /// The local replica's object, held back until its log record is durable.
     own: Option<EncodedObject>,
     begun: Instant,
-    /// When the wait for the local disk ended; `None` while it lasts.
+    /// When the get stopped waiting for the local disk; `None` while it is still waiting.
     own_at: Option<Instant>,
     has_hedged: bool,
-    /// The replicas that had not answered when the get was hedged.
+    /// The replicas that had not answered when the get was found slow and asked further replicas (a hedged read).
     silent: ReplicaSet,
     /// The refusal reason of the replica that failed most recently.
     refusal: Refusal,
@@ -299,8 +303,8 @@ impl Get {
         Progress::Waits
     }
 
-    /// Finishes a get on behalf of a watch. Replies if the majority of replicas agreed, and otherwise queues a
-    /// write-back of the merged object.
+    /// Finishes a get that serves a watch. If the replicas gave the same answer, replies immediately. Otherwise queues
+    /// a write-back, which stores the merged object on a majority of the replicas before replying.
     fn finish_watch_get(&mut self, cx: &mut Context<'_>) -> Progress {
         let requesters: Vec<Requester> = self.joined.drain(..).chain([self.requester]).collect();
         let needs_write_back = self.is_merging && !is_planted(Planted::NoWriteBack);

@@ -1,8 +1,9 @@
 //! Hedged reads: decides when a slow get asks further replicas, and how many gets may do so.
 //!
 //! A hedge helps if one answer takes longer than nearly all others. If the whole cluster is slow, hedges only add load.
-//! So hedges have a budget: each get earns a twentieth of a hedge, and at most ten hedges accumulate. A hedge that
-//! overtakes a silent replica is refunded, so that all gets can bypass a single slow replica.
+//! So hedges have a budget: every twenty gets earn one hedge, and at most ten can be saved up. A hedge costs nothing if
+//! the get completes while a replica asked earlier has still not answered. That lets all gets bypass a single slow
+//! replica.
 
 use core::time::Duration;
 
@@ -58,7 +59,8 @@ impl Hedging {
         left.is_some()
     }
 
-    /// Refunds a hedge to the budget, because the hedged request was answered before an earlier request.
+    /// Returns the cost of one hedged read to the budget. Called if the hedge was useful: the get completed while a
+    /// replica asked earlier had still not answered.
     pub(crate) fn refund(&mut self) {
         self.credit = (self.credit + READS_PER_HEDGE).min(READS_PER_HEDGE * READ_HEDGES_SAVED_MAX);
     }

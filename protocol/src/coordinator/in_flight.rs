@@ -36,14 +36,14 @@ use crate::wire::reply::Refusal;
 #[derive(Debug)]
 pub(crate) enum Operation {
     Get(Get),
-    /// A put or delete that this core coordinates.
+    /// A put or delete that this shard coordinates.
     Put(Put),
     /// A put or delete that this shard has forwarded to another node to coordinate.
     Forward(Forward),
     ServeFetch(ServeFetch),
     /// Merges a peer's version into the store.
     Merge(Merge),
-    /// Loads a key for the writers that queue for it.
+    /// Loads a key from the store for the writes that are waiting for it.
     KeyLoad(KeyLoad),
     /// An anti-entropy pull, which fetches the objects that this replica lacks from another replica.
     Pull(Box<Pull>),
@@ -65,7 +65,8 @@ pub(crate) enum Operation {
     Voting(Voting),
     /// Writes the result of a watch's quorum read back to a majority of the replicas.
     WriteBack(Box<WriteBack>),
-    /// Loads a key for a watch. The ticket identifies the `CHANGES` request that needs the key.
+    /// Loads a watched key from the store. The ticket is the ID of the client's long-poll request (`CHANGES`) that
+    /// needs the key.
     WatchLoad(Ticket),
     /// Reads one page of objects from the store for a change feed.
     FeedScan(Box<FeedScan>),
@@ -86,7 +87,8 @@ const NEVER: Instant = Instant(u64::MAX);
 /// The granularity of wake times. Rounding them up limits scans for due operations to a thousand a second.
 const WAKE_NANOS: u64 = 1_000_000;
 
-/// An operation's share of the in-flight limits.
+/// What one operation counts against the shard's limits on operations in progress: the bytes that it holds, and whether
+/// it has already replied.
 #[derive(Clone, Copy, Debug, Default)]
 struct Room {
     write_bytes: u32,
@@ -101,8 +103,8 @@ pub(crate) struct InFlight {
     earliest: Instant,
     write_bytes: usize,
     replied: usize,
-    /// Operations that stopped waiting for slow replicas right after their reply, because too many other answered
-    /// operations were already waiting.
+    /// Operations that have replied and were ended without waiting for their slow replicas. This happens when too many
+    /// other operations are already waiting for slow replicas.
     cut_short: Vec<Operation>,
 }
 
@@ -257,8 +259,8 @@ impl InFlight {
         }
     }
 
-    /// Removes and returns an operation that stopped waiting for slow replicas right after its reply, because too many
-    /// other answered operations were already waiting.
+    /// Removes and returns an operation that has replied and was ended without waiting for its slow replicas. This
+    /// happens when too many other operations are already waiting for slow replicas.
     #[inline]
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
@@ -293,7 +295,8 @@ impl InFlight {
         self.earliest = self.earliest.min(rounded);
     }
 
-    /// A lower bound on all wake times. It may belong to an operation that has ended, which causes a harmless wake-up.
+    /// A time before which no operation needs to be woken. It may stem from an operation that has since ended, which
+    /// only causes a needless wake-up.
     pub(crate) fn earliest_wake(&self) -> Option<Instant> {
         (self.earliest != NEVER).then_some(self.earliest)
     }
@@ -302,7 +305,8 @@ impl InFlight {
         self.operations.get(ticket).is_some()
     }
 
-    /// The tickets of the operations that may hold a version of a key: all except pulls and store scans.
+    /// Returns the tickets (IDs) of all operations that may hold a version of a key in memory. That is every operation
+    /// except repair pulls and repair scans.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         let tickets = (0..self.places()).filter_map(|index| self.ticket_at(index));
         tickets.filter(|ticket| {
@@ -310,7 +314,8 @@ impl InFlight {
         })
     }
 
-    /// The number of slots, used or vacant: the upper bound for [`InFlight::ticket_at`].
+    /// The number of slots in the table of operations, used or vacant. Indexes passed to [`InFlight::ticket_at`] are
+    /// below this number.
     pub(crate) fn places(&self) -> usize {
         self.operations.places()
     }

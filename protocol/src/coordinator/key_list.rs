@@ -1,4 +1,4 @@
-//! Lists the keys of this shard's virtual nodes, starting at a given position.
+//! Lists the keys of this shard's virtual nodes, starting at a given position on the token ring.
 //!
 //! ```text
 //!  ╭───────────────more virtual nodes, if there were few keys───────────────╮
@@ -7,6 +7,9 @@
 //!  │ ▲
 //!  ╰─╯ a replica refuses or does not answer: another one is asked
 //! ```
+//! The listing works in rounds, each of which covers a batch of virtual nodes. If a round finds too few keys, the next
+//! one continues with further virtual nodes.
+//!
 //! For each virtual node, the listing asks as many replicas as a get would. A key exists if all of them hold it. Any
 //! other key may be in the middle of a write or delete, so a get decides whether it exists.
 
@@ -40,7 +43,7 @@ pub(crate) struct KeyList {
     keyspace: Bytes,
     prefix: Bytes,
     keys_max: u16,
-    /// The listing's progress: all keys before this position are in `keys`.
+    /// The listing's progress on the token ring: all keys before this cursor have been collected in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
     /// The number of virtual nodes to list in the next round of requests. It grows with each round. It grows faster
@@ -65,9 +68,10 @@ struct Round {
     /// The round's virtual nodes in ascending order, each with the number of replicas that are asked.
     vnodes: Vec<(VNode, u8)>,
     asked: Vec<Asked>,
-    /// The end of the round's range: all keys of the round before this position are in `found`.
+    /// The position on the token ring at which this round of the key listing ends. The round's keys before it are in
+    /// `found`.
     end: KeyCursor,
-    /// True if the round's result is truncated, so its virtual nodes may have more keys.
+    /// True if this round of the key listing stopped early, so that its virtual nodes may have more keys.
     is_cut: bool,
     found: Vec<Found>,
     /// The number of unanswered gets for keys on which the replicas differ.
@@ -246,7 +250,8 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     ask(list, operations, cx);
 }
 
-/// Asks another replica if a shard with an unanswered request has become unreachable.
+/// Handles the loss of the link to `peer`. If the key listing is still waiting for that peer's answer, it sends its
+/// request to another replica.
 pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
     if list.round.asked.iter().any(|asked| asked.peer == peer && asked.answer.is_none()) {
@@ -254,7 +259,7 @@ pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlig
     }
 }
 
-/// Repeats the round without the node of `peer`, whose software version is too old to list keys.
+/// Handles a `peer` whose software is too old to list keys: repeats the listing's current requests without that node.
 pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
     list.too_old = Some(peer.node);
@@ -367,8 +372,8 @@ impl KeyList {
 }
 
 impl Round {
-    /// Merges the replicas' key lists. A key counts as existing if all asked replicas are sure of it; any other key
-    /// needs a get to decide.
+    /// Merges the key lists that the replicas have returned. A key exists if every asked replica reports a live value
+    /// for it. Any other listed key must be checked with a get.
     fn compare(&mut self, position: KeyCursor, cx: &Context<'_>) {
         let bits = cx.state.view.ring.bits();
         let answers = || self.asked.iter().filter_map(|asked| asked.answer.as_ref());

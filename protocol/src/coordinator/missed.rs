@@ -21,7 +21,8 @@ pub(crate) struct Outstanding {
 }
 
 impl Outstanding {
-    /// Starts waiting for the remaining replicas. The quorum in `plan` holds the acknowledgements so far.
+    /// Creates an operation that waits for the replicas that have not acknowledged a register change yet. The quorum in
+    /// `plan` holds the acknowledgements received so far.
     pub(crate) fn new(key: ObjectKey, plan: Plan) -> Outstanding {
         Outstanding { key, plan }
     }
@@ -55,8 +56,8 @@ impl Outstanding {
         self.on_answer((node, self.plan.epoch), false, cx)
     }
 
-    /// Decides after the reply to the client whether to keep waiting: only if replicas have yet to answer and the
-    /// deadline has not passed.
+    /// Decides whether to keep waiting for replicas after the client has received its reply. The wait continues if some
+    /// replica has not answered and the deadline has not passed.
     pub(crate) fn replied(&self, cx: &mut Context<'_>) -> Progress {
         let is_over = self.plan.quorum.is_complete() || self.plan.deadline <= cx.now.instant;
         if is_over { self.end(cx) } else { Progress::Replied }
@@ -88,8 +89,9 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     }
 }
 
-/// Ends all writes that have already replied and only wait for slow replicas. Called before a topology change: replicas
-/// with the new view refuse writes of the old epoch, and later acknowledgements would not count.
+/// Ends all writes that have already replied and are only waiting for slow replicas. Called before a topology change,
+/// after which the wait is pointless: replicas in the new epoch refuse writes of the old one, and late acknowledgements
+/// do not count.
 pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
@@ -99,8 +101,8 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Starts repair for the writes that stopped waiting for slow replicas right after their reply, because too many writes
-/// were already waiting. The replicas that have not acknowledged such a write are told to fetch it.
+/// Starts repair for the writes that were not allowed to wait for their slow replicas, because too many writes were
+/// already waiting. Each replica that has not acknowledged such a write is told to fetch it.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {

@@ -47,8 +47,8 @@ use plan::{Access, Plan};
 pub(crate) enum Requester {
     /// A client of this node.
     Client(Origin),
-    /// A client of this node that reads on behalf of a watch. Its get must include this node's copy, and may return
-    /// only what a majority of replicas holds.
+    /// A client of this node that reads a key it is watching. The get must include this node's copy, and must return
+    /// only a state that a majority of the replicas holds.
     Watcher(Origin),
     /// A peer that forwards a request of its client.
     Peer { peer: PeerShard, ticket: Ticket },

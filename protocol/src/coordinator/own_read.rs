@@ -44,8 +44,8 @@ use crate::wire::request::RequestOptions;
 use core::time::Duration;
 
 impl ShardCore {
-    /// Returns the receipt (the quorum details of the reply) for a get that arrives now, if the local copy is enough to
-    /// answer it. Avoids building a `Plan`, most of which such a get would not use.
+    /// Checks whether a get can be answered from the local copy alone. If so, returns the quorum details to put in the
+    /// reply. This avoids building a `Plan`, most of which such a get would not use.
     #[inline]
     pub fn plan_own_read(
         &self,

@@ -22,15 +22,16 @@ use crate::wire::request::{Level, QuorumKind, RequestOptions};
 pub(crate) struct Plan {
     pub(crate) policy: ConflictPolicy,
     pub(crate) group: ReplicaGroup,
-    /// This node's index in the preference list, if its copy counts towards the quorum. It counts if the node is a
-    /// replica that is not recovering this key, or a fallback that was asked.
+    /// This node's index in the preference list, or `None` if its copy does not count towards the quorum. The copy
+    /// counts if the node is a replica and has not lost data for this key. It also counts if the node was asked as a
+    /// fallback.
     ///
-    /// `None` for a write on a node that becomes a replica only in the next ring, because that node may not know the
-    /// versions that the write replaces.
+    /// For a write, the copy does not count if the node only becomes a replica through the ring change in progress.
+    /// Such a node may not know the versions that the write replaces.
     pub(crate) me: Option<u8>,
     /// True if this node is a replica, but may lack data for the key until repair is done.
     pub(crate) is_recovering: bool,
-    /// Can fallbacks stand in for replicas?
+    /// True if the quorum is sloppy, so that fallback nodes may stand in for unavailable replicas.
     pub(crate) is_sloppy: bool,
     pub(crate) quorum: Quorum,
     pub(crate) deadline: Instant,
@@ -139,8 +140,8 @@ impl Plan {
         self.quorum.replicas().has(place)
     }
 
-    /// True if the node at index `place` of the preference list can coordinate a write. A node that is a replica only
-    /// in the next ring cannot.
+    /// True if the node at index `place` of the preference list can coordinate a write. A node cannot if it only
+    /// becomes a replica through the ring change in progress.
     pub(crate) fn may_coordinate(&self, place: usize, cx: &Context<'_>) -> bool {
         if self.is_replica(place) { cx.state.view.placement(self.group).ring.has(place) } else { self.is_sloppy }
     }
@@ -176,7 +177,7 @@ impl Plan {
         nodes.iter().enumerate().filter(may_be).map(|(place, _)| place)
     }
 
-    /// False if this node coordinates as a fallback.
+    /// True unless this node coordinates the request as a fallback, standing in for an unavailable replica.
     pub(crate) fn is_by_replica(&self) -> bool {
         self.me.is_none_or(|me| self.is_replica(me.into()))
     }

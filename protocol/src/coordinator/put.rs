@@ -6,6 +6,9 @@
 //!    ╰──deadline, too few reachable, disk, ...──► refused    │ ╰──deadline, too few left──► unknown
 //!                                                            ╰──a replica fails, or 100 ms──► fallbacks are asked
 //! ```
+//! A write first waits for earlier writes of its key, for the stored object and for a timestamp, as far as needed. It
+//! replies once W of the N replicas have stored it durably, and then waits for the others until its deadline.
+//!
 //! Before the append the write has had no effect, and a refusal guarantees that. After the append, the write either
 //! gets W acknowledgements or has an unknown outcome. A delete is a put of a tombstone.
 //!
@@ -48,7 +51,8 @@ pub(crate) struct Put {
 
 #[derive(Debug)]
 enum PutStage {
-    /// The write is not appended yet and has had no effect. `seen` is the decoded `context`; a delete has no value.
+    /// The write is not in the log yet and has had no effect. `seen` is the version vector decoded from the client's
+    /// causal `context`. `value` is `None` for a delete.
     Waiting { context: Bytes, seen: VersionVector, value: Option<Bytes> },
     /// The write is appended as log record `lsn` and is being replicated. `object` is the key's full state including
     /// the write. `begun` is the time of the append, `own_at` the time at which the local copy became durable.
@@ -201,7 +205,8 @@ impl Put {
         }
     }
 
-    /// The next wake time: [`FALLBACK_AFTER`] if there are fallbacks to ask, else the deadline.
+    /// Returns when the write's timer should fire next. That is after [`FALLBACK_AFTER`] if fallback nodes could
+    /// replace slow replicas, and at the latest at the write's deadline.
     fn next_wake(&self, cx: &Context<'_>) -> Instant {
         let replicas = usize::from(self.plan.quorum.replicas().count());
         let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(&cx.state.view).len();

@@ -4,15 +4,15 @@
 
 use super::replica_set::ReplicaSet;
 
-/// The state of a quorum. Nodes are named by their position in the preference list. Fallbacks count like replicas once
-/// they are asked; a strict quorum asks none.
+/// Tracks which nodes have answered a request, and whether they form a quorum. Nodes are identified by their index in
+/// the preference list. In a sloppy quorum, a fallback node counts like a replica once it has been asked.
 ///
-/// While the ring changes, the quorum must be reached in the current ring and in the next one. One answer can count in
-/// both.
+/// During a ring change, the quorum must be reached both in the current ring and in the next one. One answer can count
+/// in both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quorum {
     ring: Side,
-    /// The requirement in the next ring. Equal to `ring` unless a ring change is in progress.
+    /// The quorum required in the ring that a ring change is moving to. Equal to `ring` if no change is in progress.
     next: Side,
     fallbacks: ReplicaSet,
     answered: ReplicaSet,
@@ -28,10 +28,11 @@ pub struct Side {
 }
 
 impl Quorum {
-    /// Creates a quorum that must be reached in both rings, with no answers yet.
+    /// Creates a quorum, with no answers yet, that must be reached both in the current `ring` and in the `next` one.
     ///
     /// # Panics
-    /// Unless 1 <= `required` <= `replicas` <= 16 in both rings. Requests are checked earlier.
+    /// Panics unless 1 <= `required` <= `replicas` <= 16 holds for both rings. Requests that violate this are refused
+    /// earlier.
     pub fn joint(ring: Side, next: Side) -> Quorum {
         for Side { replicas, required } in [ring, next] {
             let replicas = replicas.count();
@@ -49,13 +50,14 @@ impl Quorum {
         self.fallbacks.set(place);
     }
 
-    /// Counts the node at `place` as answered, even if it failed before.
+    /// Records that the node at index `place` of the preference list has answered. This overrides an earlier failure of
+    /// that node.
     pub fn record_answer(&mut self, place: usize) {
         self.answered.set(place);
         self.failed.clear(place);
     }
 
-    /// Counts the node at `place` as failed, unless it has answered.
+    /// Records that the node at index `place` of the preference list has failed, unless it has already answered.
     pub fn record_failure(&mut self, place: usize) {
         if !self.answered.has(place) {
             self.failed.set(place);
@@ -95,8 +97,8 @@ impl Quorum {
         self.lacking(answers) == 0
     }
 
-    /// Returns the replicas whose answers could still help: those of each ring (current or next) in which `answers` is
-    /// not yet a quorum.
+    /// Returns the replicas whose answers could still help to complete the quorum. The current ring and the next one
+    /// are checked separately: if `answers` is not a quorum in a ring, all replicas of that ring are included.
     pub fn wanted(&self, answers: ReplicaSet) -> ReplicaSet {
         let wanted = |side: Side| if self.lacks(side, answers) == 0 { ReplicaSet::NONE } else { side.replicas };
         wanted(self.ring).or(wanted(self.next))

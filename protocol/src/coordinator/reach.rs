@@ -20,8 +20,9 @@ struct Node {
 }
 
 impl Reach {
-    /// Records that `peer` became reachable or unreachable, and how many shards its node has. Returns false if the
-    /// event is stale, from before the node restarted with another number of shards.
+    /// Records that `peer` became reachable or unreachable, and how many shards its node has. Returns false and ignores
+    /// the event if it is stale. A stale event reports the loss of a shard from before the node restarted with a
+    /// different shard count.
     pub(crate) fn change(&mut self, peer: PeerShard, shards: NonZeroU16, is_up: bool) -> bool {
         let fresh = || Node { id: peer.node, shards, is_up: vec![false; usize::from(shards.get())] };
         let place = self.nodes.binary_search_by_key(&peer.node, |node| node.id).unwrap_or_else(|place| {

@@ -70,8 +70,8 @@ pub(crate) use rounds::{link_down, on_answer};
 
 #[derive(Debug)]
 pub(crate) struct Register {
-    /// The requests that this operation serves as one batch. A get is batched with other requests only if it has had to
-    /// queue for the key.
+    /// The requests for one register that this operation serves together. A get is batched with other requests only if
+    /// it had to wait in the key's queue.
     requests: Vec<RegisterRequest>,
     key: ObjectKey,
     /// The plan of the current attempt, with the attempt's deadline. Each request also has its own deadline.
@@ -79,16 +79,19 @@ pub(crate) struct Register {
     stage: RegisterStage,
     /// True if this is the active operation of its key on this shard; later ones queue behind it.
     has_turn: bool,
-    /// The ballot of the first attempt that sent the changes to the replicas. Once it is set, the changes may take
-    /// effect.
+    /// The ballot of the first Paxos attempt that sent this operation's changes to the replicas. Once it is set, the
+    /// changes may take effect even if the attempt fails.
     first_sent: Option<Ballot>,
-    /// The outcomes of earlier client changes that the current attempt has evicted from the register's record.
+    /// The outcomes of clients' earlier changes that no longer fit in the register's record. The coordinator keeps them
+    /// to recognize retries.
     older: Option<OlderOutcomes>,
-    /// True if the last round was an accept round, so some replicas may have the record and others not.
+    /// True if the last Paxos round was an accept round. Some replicas may then have stored the new record while others
+    /// have not.
     is_spreading: bool,
-    /// The highest ballot that a replica has reported when it rejected this attempt because of an earlier promise.
+    /// The highest competing ballot seen in this Paxos attempt. A replica that rejects the attempt reports the higher
+    /// ballot that it has promised.
     outbid: Option<Ballot>,
-    /// The replicas that had not answered when a read was hedged.
+    /// The replicas that had not answered when the read was found slow and asked further replicas (a hedged read).
     silent: ReplicaSet,
     pauses: u32,
     /// When the current ballot was chosen.
@@ -99,7 +102,8 @@ pub(crate) struct Register {
 
 #[derive(Debug)]
 enum RegisterStage {
-    /// Waiting in the key's queue, for the end of a backoff, or for a higher clock bound.
+    /// No Paxos round is running. The operation is waiting in its key's queue, backing off after a conflict, or waiting
+    /// until a higher upper bound of the hybrid clock is on disk.
     Waiting,
     /// The operation is reading from the replicas. `newest` is the highest accepted ballot so far, and `holders` are
     /// the replicas that have it. If `is_first` is true, only as many replicas are asked as the quorum needs.
@@ -113,15 +117,16 @@ enum RegisterStage {
         ballot: Ballot,
         record: RegisterRecord,
     },
-    /// The Paxos accept phase. `is_own` is false if the record's ballot was chosen by another coordinator, or for an
-    /// earlier request.
+    /// The Paxos accept phase. `is_own` is true if this operation chose the record's ballot. It is false if the ballot
+    /// stems from another coordinator or an earlier request.
     Accepting {
         record: RegisterRecord,
         is_own: bool,
     },
 }
 
-/// Starts a planned get, change or edit of a register.
+/// Starts a request for a register (a linearizable key): a get, a change, or a read-modify-write edit. `plan` holds its
+/// replicas, quorum and deadline.
 pub(crate) fn start(
     requester: Requester,
     request: DataRequest,
@@ -194,9 +199,9 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     enter(ticket, operations, cx);
 }
 
-/// The time limit of one Paxos attempt. The limit guards against a replica that loses its promise while the others keep
-/// voting. If the coordinator is the only replica, there is no such risk, so the limit is longer, to allow for a slow
-/// disk.
+/// Returns the time limit of one Paxos attempt. The limit is normally short, so that no attempt can rely for long on a
+/// promise that a replica has lost. If the coordinator is the only replica, there is no such risk, and the limit is
+/// longer to allow for a slow disk.
 fn attempt_time(plan: &Plan) -> Duration {
     let is_alone = plan.me.is_some() && plan.quorum.replicas().count() == 1;
     if is_alone { REQUEST_TIMEOUT_MAX } else { REGISTER_TRY_MAX }
@@ -213,8 +218,9 @@ fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     operations.wake_at(ticket, wake);
 }
 
-/// Handles a wake-up: retries after a backoff or with a higher clock bound, hedges a slow read, and fails requests that
-/// are past their deadline.
+/// Handles the timer of a register operation. Requests that are past their deadline fail. If the operation was backing
+/// off or waiting for a timestamp, or its Paxos attempt has timed out, it starts a new attempt. If it is a slow read,
+/// it asks further replicas.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let now = cx.now.instant;
@@ -259,7 +265,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     }
 }
 
-/// Plans the requests again if the view has changed.
+/// Selects the replicas and quorum of a register operation again if the topology has changed.
 fn replan(register: &mut Register, cx: &mut Context<'_>) -> Result<(), Refusal> {
     if register.plan.epoch == cx.state.view.epoch {
         return Ok(());
@@ -324,8 +330,11 @@ impl Register {
     }
 }
 
-/// Runs the register work that was queued during the current event. Counts this shard's own votes, starts the next
-/// queued request of each key that became free, and starts Paxos rounds for keys that repair could not merge.
+/// Runs the register work that was queued during the current event:
+///
+/// - counts the votes that this shard has cast on its own Paxos requests;
+/// - starts the next queued request of each key whose active request has ended;
+/// - starts a Paxos round for each key whose records repair could not merge.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     let registers = &cx.state.registers;

@@ -1,16 +1,16 @@
-//! The clock from which a shard takes the timestamps of its dots (write IDs), limited by an upper bound in the log.
+//! The hybrid logical clock from which a shard timestamps its writes.
 //!
-//! The clock never passes the last durable bound. After a crash it starts at that bound, so it never issues the same
-//! time twice.
+//! The shard regularly logs an upper bound for the clock, and the clock never passes the last bound that is durable.
+//! After a crash it starts at that bound, so it never issues the same timestamp twice.
 //!
-//! A bound is 400 ms ahead of the wall clock. If disk syncs took longer than that, each bound would already be in the
-//! past when it became durable, and no write would ever get a dot. So the clock measures the sync lag. While the lag is
-//! long:
+//! A new bound is 400 ms ahead of the wall clock. If a disk sync took longer than that, each bound would be in the past
+//! by the time it became durable, and no write would ever get a timestamp. So the clock measures how long a bound takes
+//! to become durable. While this lag is long, two things change:
 //!
-//! 1. Bounds are further ahead by twice the lag, because a record may have to wait for the previous sync before its
-//!    own.
-//! 2. The next bound is appended as soon as the previous one is durable. Writes then never wait for this disk before
-//!    they are sent to the other replicas, and the first fast sync ends the slow mode.
+//! 1. Each bound is set further ahead, by twice the lag, because its record may have to wait for the previous sync as
+//!    well as its own.
+//! 2. The next bound is logged as soon as the previous one is durable. Writes can then be sent to the other replicas
+//!    without waiting for this disk. The first fast sync restores the normal behaviour.
 
 use core::time::Duration;
 
@@ -23,27 +23,32 @@ use crate::ticket::Ticket;
 #[derive(Debug)]
 pub(crate) struct ShardClock {
     actor: ActorId,
-    /// True if this shard has switched to an actor id other than the one that the node has persisted.
+    /// True if this shard writes under a temporary actor ID (writer identity), instead of the one that the node has
+    /// saved on disk.
     is_renamed: bool,
-    /// True if this shard has handed off and deleted hints that contain writes made under its current actor ID.
+    /// True if this shard has delivered and deleted hints since it took its current actor ID (writer identity). It then
+    /// has no record of the writes that it made in those hints.
     has_handed_over: bool,
     clock: HybridClock,
-    /// The highest bound appended to the log, durable or not.
+    /// The highest upper bound of the hybrid clock that has been appended to the log, whether or not it is durable yet.
     bound_appended: Hlc,
-    /// The clock bound whose time to become durable is being measured, and when it was appended to the log.
+    /// An upper bound of the clock that is not durable yet, and when it was appended to the log. Used to measure how
+    /// long the disk takes to sync.
     timed: Option<(Hlc, Instant)>,
-    /// How long the last measured clock bound took to become durable.
+    /// The latest measured sync delay: the time from appending an upper bound of the clock to the log until it was
+    /// durable.
     lag: Duration,
-    /// The start of the current period in which every clock bound took at least [`DISK_SLOW_LAG`] to become durable.
+    /// Since when the disk has been slow, or `None` if it is not. The disk is slow while every upper bound of the clock
+    /// takes at least [`DISK_SLOW_LAG`] to become durable.
     slow_since: Option<Instant>,
-    /// The writes that are waiting for a higher clock bound to become durable.
+    /// The writes that cannot get a timestamp until a higher upper bound of the clock is durable.
     waiting: Vec<Ticket>,
     /// The number of dots issued. Used only by the simulator's planted bug that reuses dots after a restart.
     given: u64,
 }
 
 impl ShardClock {
-    /// Creates a clock that starts at `bound`, the last durable clock bound before the restart.
+    /// Creates a clock that starts at `bound`, the clock's upper bound as recovered from disk.
     pub(crate) fn new(actor: ActorId, bound: Hlc) -> ShardClock {
         ShardClock {
             actor,
@@ -63,11 +68,12 @@ impl ShardClock {
         self.actor
     }
 
-    /// Switches to a new actor ID, because this shard may have lost versions that it wrote under the old one. Without
-    /// the switch, later versions would appear to have seen the lost ones.
+    /// Switches to a new actor ID (writer identity), because this shard may have lost versions that it wrote under the
+    /// old one. Under the old ID, its later writes would wrongly appear to supersede the lost versions.
     ///
-    /// The new incarnation is the low bits of the clock with bit 31 set, and is never persisted. It cannot collide with
-    /// a persisted incarnation, because those count seconds and stay below bit 31.
+    /// The new ID's incarnation number is taken from the low bits of the wall clock, with bit 31 set, and is never
+    /// persisted. It cannot collide with a persisted incarnation, because those count seconds and never have bit 31
+    /// set.
     pub(crate) fn renew_actor(&mut self, now: Now) {
         self.actor.incarnation = Incarnation(1 << 31 | now.wall.0 as u32);
         (self.is_renamed, self.has_handed_over) = (true, false);
@@ -79,8 +85,9 @@ impl ShardClock {
         self.has_handed_over = !is_planted(Planted::FallbackForgetsItsDots);
     }
 
-    /// Prepares this shard to create a version as a fallback node. Renews the actor ID if hints were handed off, so
-    /// that the new version does not appear to supersede the versions in those hints.
+    /// Prepares this shard to coordinate a write as a fallback node. If the shard has delivered and deleted hints, it
+    /// switches to a new actor ID (writer identity). Otherwise the new write would wrongly appear to supersede the
+    /// versions in those hints.
     pub(crate) fn stand_in(&mut self, now: Now) {
         if self.has_handed_over {
             self.renew_actor(now);
@@ -101,13 +108,13 @@ impl ShardClock {
         Ok(Dot { hlc: self.clock.tick(now)?, actor: self.actor })
     }
 
-    /// Reserves `dot`, the successor of a dot that this clock has issued. Returns false if the node might issue the
-    /// same dot again after a restart.
+    /// Reserves `dot` for use as a Paxos ballot, where `dot` directly follows one that this clock has issued. Returns
+    /// false if it cannot be reserved, because the node might issue the same dot again after a restart.
     pub(crate) fn take_next(&mut self, now: Now, dot: Dot) -> bool {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }
 
-    /// The durable upper bound of the clock. After a restart the clock starts no earlier than this.
+    /// The clock's upper bound, as stored on disk. After a restart the clock starts no earlier than this.
     pub(crate) fn bound(&self) -> Hlc {
         self.clock.bound()
     }
@@ -128,8 +135,8 @@ impl ShardClock {
         self.clock.pass(seen);
     }
 
-    /// Returns a higher clock bound if one is needed; the caller must append it to the log. Afterwards the last
-    /// appended bound is later than all times issued or observed.
+    /// Returns a higher upper bound for the clock if one is needed. The caller must append it to the log. After that,
+    /// the log holds a bound that is later than every timestamp that the clock has issued or observed.
     pub(crate) fn take_bound_to_append(&mut self, now: Now) -> Option<Hlc> {
         let wanted = self.clock.bound_wanted(now).unwrap_or_default();
         let reached = self.clock.last().max(now.wall);
@@ -147,7 +154,7 @@ impl ShardClock {
         Some(self.bound_appended)
     }
 
-    /// Allows the clock to run up to `bound`, which is durable.
+    /// Lets the clock advance up to the new upper limit `bound`. Called when the bound's log record has become durable.
     pub(crate) fn raise_bound(&mut self, bound: Hlc, now: Instant) {
         self.clock.raise_bound(bound);
         let Some((_, appended_at)) = self.timed.take_if(|(timed, _)| *timed <= bound) else { return };
@@ -157,7 +164,8 @@ impl ShardClock {
         self.clock.set_lead(lead);
     }
 
-    /// True if the disk is slow and no clock bound is waiting to become durable, so the next bound is due.
+    /// True if the next upper bound of the clock should be logged right away. On a slow disk that is the case as soon
+    /// as the previous bound is durable.
     pub(crate) fn wants_renewal(&self) -> bool {
         self.is_lagging() && self.timed.is_none()
     }
@@ -171,12 +179,13 @@ impl ShardClock {
         self.slow_since.is_some_and(|since| DISK_SLOW_FOR + self.lag <= now - since)
     }
 
-    /// Queues the write of `ticket` until the next clock bound is durable.
+    /// Queues the write identified by `ticket`, which cannot get a timestamp until a higher upper bound of the clock is
+    /// durable.
     pub(crate) fn await_bound(&mut self, ticket: Ticket) {
         self.waiting.push(ticket);
     }
 
-    /// Removes and returns the writes that are waiting for a higher clock bound, in arrival order.
+    /// Removes and returns the writes that are waiting for the clock's upper bound to be raised, in arrival order.
     pub(crate) fn take_waiting(&mut self) -> Vec<Ticket> {
         core::mem::take(&mut self.waiting)
     }

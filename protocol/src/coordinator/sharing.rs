@@ -15,8 +15,8 @@ use crate::now::Instant;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 
-/// The number of slots in the table of latest gets, chosen to exceed the number of hot keys. Keys that collide displace
-/// each other, which only prevents sharing.
+/// The number of slots in the hash table that maps a key to its latest get. It is chosen to exceed the number of hot
+/// keys. A collision is harmless: it only keeps gets of one key from sharing an answer.
 const PLACES: usize = 64;
 
 /// A hash table from a key to the ticket of its latest get. Most of these gets have already ended.

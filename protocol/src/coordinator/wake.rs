@@ -18,7 +18,8 @@ use crate::ring::shard_of;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
-/// The prefetch distance: the number of operations that are resumed while the CPU loads one from memory.
+/// The prefetch distance. While one waiting operation is resumed, the operation this many places further down the queue
+/// is prefetched into the CPU cache.
 const FETCHED_AHEAD: usize = 4;
 
 /// Resumes all operations whose log records are durable.
@@ -58,8 +59,8 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles a change of the disk's state. Operations with appended records keep waiting. Writes that wait for a clock
-/// bound have appended nothing, so they are retried, and refused if the disk rejects them.
+/// Handles a change of the disk's state. Operations whose records are already in the log keep waiting. Writes that are
+/// still waiting for a timestamp have logged nothing. They are retried, and refused if the disk no longer accepts them.
 pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.durability.change_disk(state);
     cx.renew_bound_on_slow_disk();
@@ -100,7 +101,8 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
     }
 }
 
-/// Plans operations again after a view change. Writes that were forwarded to another node are left alone.
+/// Selects replicas and quorums again for the operations in progress, after a topology change. Writes that were
+/// forwarded to another node are left alone.
 pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };

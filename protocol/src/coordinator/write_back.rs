@@ -5,6 +5,9 @@
 //! merging into the own log ──durable──► replicating ──a majority has acknowledged──► replied
 //!    ╰──refused, too few left, view change, deadline──► refused
 //! ```
+//! The write-back replies once a majority has acknowledged the object. It fails if the local write is refused, too few
+//! replicas are left, the topology changes, or the deadline passes.
+//!
 //! The local log is written first. A replica that acknowledges and then loses its disk is repaired from the others, so
 //! one of them must already hold the object. For the same reason, the other replicas' answers to the read do not count
 //! as acknowledgements.
@@ -35,7 +38,8 @@ pub(crate) struct WriteBack {
     pub(super) is_stored: bool,
 }
 
-/// A step of a write-back that another operation queues until the end of the current event.
+/// A step of a write-back, which copies the result of a read to a majority of the replicas. Other operations queue
+/// these steps, and they run at the end of the current event.
 #[derive(Debug)]
 pub(crate) enum WriteBackStep {
     Begin(Box<WriteBack>),

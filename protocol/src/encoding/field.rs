@@ -29,8 +29,8 @@ pub(crate) fn read_body<T: Field>(body: Bytes, what: &'static str) -> Result<T, 
     Ok(thing)
 }
 
-/// Implements `Field` for a struct by encoding the listed fields in order. `+ n` adds n zero bytes after a field. A
-/// field after a semicolon is not encoded, and is decoded as its default.
+/// Implements `Field` for a struct by encoding the listed fields in order. In the list, `field + n` pads that field
+/// with `n` zero bytes. A field listed after a semicolon is not encoded, and gets its default value when decoded.
 macro_rules! fields {
     ($name:ident: $($field:ident $(+ $zeros:literal)?),* $(; $absent:ident)?) => {
         impl $crate::encoding::Field for $name {

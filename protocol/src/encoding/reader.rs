@@ -52,7 +52,8 @@ impl Reader {
         Ok(self.body.slice(start..self.offset))
     }
 
-    /// Reads `u32 length | bytes`, as a slice of the body.
+    /// Reads a byte string that is prefixed with its `u32` length. Returns a slice of the message body, without
+    /// copying.
     pub(crate) fn run(&mut self, what: &'static str) -> Result<Bytes, DecodeError> {
         let length = self.length(what)?;
         self.bytes(length, what)

@@ -1,4 +1,4 @@
-//! Positions in a list of keys.
+//! Pagination cursors for key listings. A cursor is a position on the token ring.
 
 use core::fmt;
 use core::str::FromStr;
@@ -6,11 +6,11 @@ use core::str::FromStr;
 use crate::encoding::newtypes;
 use crate::ring::Token;
 
-/// The number of low bits of a token that a cursor lacks.
+/// The number of low bits that are dropped from a 128-bit token to form a pagination cursor.
 const CUT_BITS: u32 = 65;
 
-/// A pagination cursor for listing a keyspace's keys: the top 63 bits of a token. 0 means the start in a request, and
-/// the end in an answer.
+/// A pagination cursor for listing a keyspace's keys: the top 63 bits of a token. In a request, 0 means "start from the
+/// beginning". In an answer, 0 means that there are no more keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct KeyCursor(u64);
 
@@ -43,7 +43,8 @@ impl KeyCursor {
         KeyCursor((token.0 >> CUT_BITS) as u64)
     }
 
-    /// The first cursor after `token` and all tokens that share its top 63 bits. The end cursor if there is none.
+    /// Returns the cursor that resumes a key listing after `token`, and after all tokens with the same top 63 bits.
+    /// Returns the end-of-listing cursor if no later token exists.
     pub fn behind(token: Token) -> KeyCursor {
         KeyCursor((KeyCursor::at(token).0 + 1) & (u64::MAX >> 1))
     }

@@ -4,6 +4,9 @@
 //! client ──cursor──► any node ──a part for each shard──► coordinators ──► as many replicas as a get asks
 //!        ◄─keys, next cursor──    merges the parts    ◄──   merge    ◄──
 //! ```
+//! The client sends its cursor to any node, which splits the request among its shards. Each shard merges the key lists
+//! of a read quorum of replicas, and the node merges the shards' results into one page.
+//!
 //! A [`KeyCursor`] is a position on the ring. No node keeps state for it, so it is valid on every node, and across
 //! restarts and ring changes. A key that exists during the whole listing is listed exactly once.
 //!

@@ -84,7 +84,8 @@ impl KeyQuery {
 }
 
 impl KeyPage {
-    /// Truncates the page to `keys_max` keys, or a few more if the keys at the cut share a cursor position.
+    /// Truncates the page to `keys_max` keys. A few more are kept if needed, because a page cannot end between keys
+    /// that have the same pagination cursor.
     fn cut(&mut self, keys_max: usize) {
         let ends = |place: &usize| are_apart(self.keys[*place - 1].token(), self.keys[*place].token());
         if let Some(end) = (keys_max.max(1)..self.keys.len()).find(ends) {

@@ -4,6 +4,8 @@
 //! ```text
 //! begun ──reads pages of the store, without values, until there are enough keys──► answered when all is durable
 //! ```
+//! The scan reads the store page by page until it has enough keys. It answers only when the data that it has read are
+//! durable.
 
 use bytes::Bytes;
 
@@ -49,8 +51,8 @@ kinds!(KeyAnswer: Held(keys) = 1, Refused(refusal) = 2);
 pub struct HeldKeys {
     /// The keys, sorted by token.
     pub keys: Vec<HeldKey>,
-    /// All keys before this position are listed. The end cursor means that the requested virtual nodes are listed
-    /// completely.
+    /// The cursor at which the listing continues; all keys before it are in `keys`. It is the end-of-listing cursor if
+    /// the requested virtual nodes have no more keys.
     pub next: KeyCursor,
 }
 
@@ -79,7 +81,7 @@ pub(crate) enum KeyAsker {
 pub(crate) struct KeyScan {
     asker: KeyAsker,
     ask: KeyAsk,
-    /// The range that is still to be read.
+    /// The token range that the scan has not read yet.
     rest: TokenRange,
     held: HeldKeys,
     /// Total size of the keys collected so far, in bytes.
@@ -200,8 +202,8 @@ impl KeyScan {
         false
     }
 
-    /// Ends the answer before `token` and returns true, if the answer has enough keys and `token` has a different
-    /// cursor position than its last key.
+    /// Decides whether a key listing's answer ends before the key with `token`, and if so sets its continuation cursor.
+    /// The answer ends once it is full. But it cannot end between two keys that have the same pagination cursor.
     fn ends_before(&mut self, token: Token) -> bool {
         let is_full = usize::from(self.ask.keys_max) <= self.held.keys.len() || KEY_LIST_BYTES_MAX <= self.bytes;
         let last = self.held.keys.last().map(|held| held.key.token()).filter(|last| is_full && are_apart(*last, token));

@@ -15,9 +15,9 @@ use crate::encoding::{DecodeError, Field, ObjectDecodeError, Reader};
 use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MAX, OBJECT_BYTES_MAX, SIBLINGS_STORED_MAX};
 use crate::register::record::{self, RegisterRecord};
 
-/// Returns the time from which a deleted or expired object can be purged, given its canonical bytes. Returns `None` if
-/// it has a value that never expires. The object is purged once sweeps (rounds of tombstone expiry) have ensured that
-/// no node holds anything older than that time.
+/// Returns the time from which a deleted or expired object can be purged, given its encoded bytes. Returns `None` if
+/// the object has a value that never expires. The actual purge happens later, once the cluster has verified that no
+/// node holds anything older than that time.
 pub fn purge_at(object: &[u8]) -> Option<Hlc> {
     let is_whole = HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
     let is_for_ever = |sibling: Sibling<'_>| sibling.kind.value().is_some() && sibling.kind.expires_at().is_none();
@@ -71,10 +71,11 @@ pub struct EncodedObject(pub(super) Bytes);
 /// because it replaces the siblings that it has seen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ObjectTooLarge {
-    /// More than [`crate::limits::SIBLINGS_MAX`] versions (after a merge: [`SIBLINGS_STORED_MAX`]).
+    /// The object would have more than [`crate::limits::SIBLINGS_MAX`] concurrent versions. For the result of a merge,
+    /// the limit is [`SIBLINGS_STORED_MAX`].
     Siblings,
-    /// More than [`crate::limits::OBJECT_PUT_BYTES_MAX`] bytes (after a merge: [`OBJECT_BYTES_MAX`]) or [`ACTORS_MAX`]
-    /// actors.
+    /// The object would be larger than [`crate::limits::OBJECT_PUT_BYTES_MAX`] bytes, or its version vector would have
+    /// more than [`ACTORS_MAX`] entries. For the result of a merge, the size limit is [`OBJECT_BYTES_MAX`].
     Bytes,
 }
 
@@ -116,7 +117,7 @@ impl EncodedObject {
         xxhash_rust::xxh3::xxh3_64(&self.0)
     }
 
-    /// The versions in dot order. Does not allocate.
+    /// Iterates over the object's concurrent versions, ordered by timestamp and then by writer. Does not allocate.
     #[inline]
     pub fn siblings(&self) -> impl Iterator<Item = Sibling<'_>> + Clone {
         self.walk()
@@ -150,7 +151,7 @@ impl EncodedObject {
         purge_at(&self.0)
     }
 
-    /// The dot of the last version in dot order, which is the winner of last-write-wins.
+    /// Returns the dot (write ID) of the object's newest version, the one that wins under last-write-wins.
     #[inline]
     pub fn newest(&self) -> Dot {
         self.siblings().last().map(|sibling| sibling.dot).unwrap_or_default()
@@ -198,9 +199,9 @@ impl EncodedObject {
         context::append(token_low, &self.0[vector_place(&self.0)], out);
     }
 
-    /// Checks that the object is small enough to be stored and sent. The result of a put always is. Check the result of
-    /// a merge before storing it: a merge cannot be refused, and versions that replicas accepted separately may
-    /// together exceed the limits.
+    /// Checks that the object is small enough to be stored and sent. The result of a put is always small enough, but
+    /// the result of a merge must be checked before it is stored. A merge itself never fails, and versions that
+    /// replicas accepted separately may together exceed the limits.
     pub fn check_limits(&self) -> Result<(), ObjectTooLarge> {
         let counts = self.counts();
         if SIBLINGS_STORED_MAX < counts.siblings {

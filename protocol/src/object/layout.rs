@@ -13,12 +13,12 @@ pub(super) const VERSION: u8 = 1;
 pub(super) const HEADER_BYTES: usize = 8;
 /// Size of a sibling's header: dot, kind and length.
 pub(super) const SIBLING_HEADER_BYTES: usize = 24;
-/// The kind byte of a value.
+/// The type tag of an encoded version that holds a value without an expiry time.
 pub(crate) const KIND_VALUE: u8 = 1;
-/// The kind byte of a tombstone.
+/// The type tag of an encoded version that is a tombstone.
 pub(crate) const KIND_TOMBSTONE: u8 = 2;
-/// The kind byte of an expiring value. Such a sibling has its expiry time ([`EXPIRY_BYTES`] bytes) between header and
-/// value.
+/// The type tag of an encoded version whose value expires. Such a version has its expiry time ([`EXPIRY_BYTES`] bytes)
+/// between its header and its value.
 pub(crate) const KIND_EXPIRING: u8 = 3;
 /// Size of a sibling's expiry time, which is stored as Unix milliseconds.
 pub(super) const EXPIRY_BYTES: usize = 8;

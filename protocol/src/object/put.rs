@@ -51,8 +51,8 @@ impl EncodedObject {
     }
 }
 
-/// Applies a put under last-write-wins. The new version vector has only the winner's dot, because the clocks order all
-/// other writes before it.
+/// Applies a put under last-write-wins. The new version vector has a single entry, for the winning write. No more are
+/// needed, because all other writes are ordered before the winner by their timestamps.
 fn put_lww(
     current: Option<&EncodedObject>,
     sibling: Sibling<'_>,

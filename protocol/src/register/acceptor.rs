@@ -162,7 +162,8 @@ impl Voting {
     }
 }
 
-/// The stored object, if any, and its log sequence number. `None` if the object is unreadable or not a register.
+/// Returns the register's stored object, if there is one, and its log sequence number. The outer `None` means that the
+/// object is unreadable or is not a register.
 fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
     match current {
         None | Some(LoadResult::Nothing) => Some((None, Lsn(0))),

@@ -1,8 +1,11 @@
 //! Edits: read-modify-write changes of a register, which the coordinator computes from the register's current content.
 //!
 //! An edit exists only inside its coordinator. The other replicas receive the resulting record, so a new kind of edit
-//! needs no message format. For each coordinator, a record remembers the ballot under which its latest edits were
-//! applied. The coordinator keeps the answers for each ballot that it has tried.
+//! needs no message format.
+//!
+//! A retried edit must not be applied twice. So the record remembers, for each coordinator, the ballot under which its
+//! latest edits were applied. The coordinator keeps the edits' answers for each ballot that it has tried, and replies
+//! with those of the ballot that took effect.
 
 use core::cmp::Ordering;
 use core::fmt::Debug;
@@ -16,9 +19,9 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
-/// The marker in the `sum` field of a coordinator's remembered outcome if none of its edits has written a value.
-/// Otherwise the field holds the time of the last write. Zero is reserved for coordinators that do not record write
-/// times.
+/// Marks a coordinator whose edits have never written a value to the register. It is stored in the `sum` field of that
+/// coordinator's entry in the record, which otherwise holds the time of its last write. Zero cannot be the marker,
+/// because coordinators that do not record write times store it.
 const NEVER_WRITTEN: i64 = -1;
 
 /// The content of a register, as an edit receives and returns it.
@@ -34,10 +37,12 @@ pub struct Held {
     /// An edit may compare it with a version from a get. It must not put the version in its answer, because a value
     /// that is overwritten in the same Paxos attempt gets a different version.
     pub version: Ballot,
-    /// A number that changes with each write: see [`RegisterRecord::write_trace`]. Set only while there is no value,
-    /// because otherwise the version is more precise. An edit cannot set it.
+    /// A number that changes with each write, so that an edit can detect writes to a register without a value; see
+    /// [`RegisterRecord::write_trace`]. It is set only while there is no value, because otherwise `version` is more
+    /// precise. An edit cannot change it.
     pub write_trace: u64,
-    /// Set by an edit to count as a write even if the content is unchanged, as when it sets and then deletes a value.
+    /// An edit sets this flag to be counted as a write although the register's content is unchanged. An example is an
+    /// edit that sets a value and then deletes it.
     pub is_written: bool,
 }
 
@@ -79,13 +84,13 @@ pub(crate) struct Edited {
 pub(crate) struct EditId(pub(crate) Ballot);
 
 impl EditId {
-    /// The pseudo client ID under which records remember this coordinator's edits. It is a hash of the actor ID, so
-    /// that it is distributed like the random IDs that real clients choose.
+    /// Returns the client ID under which a register's record remembers the edits of this coordinator. It is a hash of
+    /// the coordinator's actor ID, so that it is distributed like the random IDs of real clients.
     fn editor(self) -> u64 {
         xxh3_64_with_seed(b"edits", self.0.dot.actor.to_u64())
     }
 
-    /// The sequence number of the batch. It increases with each batch of the same coordinator.
+    /// The sequence number of this batch of edits. Each later batch of the same coordinator has a higher number.
     fn number(self) -> u64 {
         self.0.dot.hlc.0
     }
@@ -132,8 +137,9 @@ impl RegisterRecord {
         Ok(Edited { answer, is_written })
     }
 
-    /// Records that the batch of edits `id` was applied under `ballot`. The outcome's `sum` field, which edits do not
-    /// otherwise need, stores the time of the last ballot under which an edit of this coordinator wrote a value.
+    /// Records that the batch of edits `id` was applied under `ballot`, so that a retry does not apply it again. The
+    /// entry also stores when an edit of this coordinator last wrote a value. That time is kept in the `sum` field,
+    /// which edits do not otherwise need.
     pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
         let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {
@@ -158,7 +164,8 @@ impl RegisterRecord {
 }
 
 impl Remembered {
-    /// The time of the last ballot under which this client may have written.
+    /// Returns the timestamp of the last ballot under which this entry's client may have written the register. `None`
+    /// means that it has never written.
     fn written_at(&self) -> Option<u64> {
         match (self.verdict, self.sum) {
             (Verdict::Done, NEVER_WRITTEN) => None,

@@ -1,8 +1,9 @@
-//! Outcomes of changes that were evicted from a register's record, but that its coordinator still remembers.
+//! Keeps the outcomes of clients' changes that no longer fit in a register's record, so that retries can still be
+//! recognized.
 //!
-//! A record remembers only a few clients. If more clients use the key, the outcome of a client's last change is often
-//! evicted before its next change arrives. A coordinator that has made all writes since then knows which outcomes it
-//! has evicted.
+//! A record remembers the outcomes of only a few clients. If more clients use the key, the outcome of a client's last
+//! change is often evicted before its next change arrives. A coordinator can keep the evicted outcomes in memory as
+//! long as it makes all writes to the register itself.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +11,26 @@ use super::record::Remembered;
 use crate::causality::Ballot;
 use crate::limits::REGISTER_OLDER_MAX;
 
-/// The client outcomes evicted from a record during an unbroken series of writes by one coordinator.
+/// The outcomes of clients' changes that were evicted from a register's record. A coordinator keeps them in memory for
+/// as long as no other coordinator writes the register.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OlderOutcomes {
-    /// The set's lower bound: every outcome with a later ballot is in `outcomes` or still in the record.
+    /// The ballot after which no outcome has been forgotten. Every outcome of a change with a later ballot is either in
+    /// `outcomes` or still in the register's record.
     since: Ballot,
     /// The evicted outcomes, by client id.
     outcomes: BTreeMap<u64, Remembered>,
 }
 
 impl OlderOutcomes {
-    /// Creates an empty set for a record that has evicted outcomes up to the ballot `forgotten`.
+    /// Creates an empty set of evicted outcomes. `forgotten` is the highest ballot of the outcomes that the register's
+    /// record has already evicted.
     pub fn since(forgotten: Ballot) -> OlderOutcomes {
         OlderOutcomes { since: forgotten, outcomes: BTreeMap::new() }
     }
 
-    /// True if every outcome later than `seen` is still in this set or in the record.
+    /// True if no outcome of a change with a ballot later than `seen` has been forgotten. Each such outcome is then in
+    /// this set or in the register's record.
     pub(super) fn reach(&self, seen: Ballot) -> bool {
         self.since <= seen
     }

@@ -33,7 +33,7 @@ pub struct RegisterRecord {
     pub value: Option<Bytes>,
     /// When the value expires.
     pub expires_at: Option<Hlc>,
-    /// The last outcome of each recent client, the oldest first.
+    /// The outcome of each recent client's last change, oldest first. Used to recognize retries.
     pub remembered: Vec<Remembered>,
     /// The highest ballot of an outcome that was removed from `remembered`.
     pub forgotten: Ballot,
@@ -48,8 +48,8 @@ pub struct Remembered {
     /// The ballot under which the change took effect or failed.
     pub ballot: Ballot,
     pub verdict: Verdict,
-    /// The resulting value of a successful addition, otherwise 0. Edits reuse the field: see
-    /// [`RegisterRecord::write_trace`].
+    /// If the change was a successful increment, the resulting value; otherwise 0. For read-modify-write edits, the
+    /// field instead holds the time of the last write: see [`RegisterRecord::write_trace`].
     pub sum: i64,
 }
 
@@ -60,7 +60,8 @@ numbered! {
         Done = 1,
         /// The addition succeeded, and the key holds the sum.
         Added = 2,
-        /// The condition does not hold, or the addition fails: the value is no number, or the sum overflows.
+        /// The change failed: its condition does not hold, or it is an increment and the value is not a number or would
+        /// overflow.
         Conflict = 3,
     }
 }
@@ -72,8 +73,8 @@ fields!(Remembered: client, number, ballot, verdict + 7, sum);
 pub struct Version {
     /// The version of the value.
     pub written: Ballot,
-    /// A ballot that is known to precede the client's next change. An evicted outcome with this ballot or a lower one
-    /// therefore cannot belong to that change.
+    /// The ballot of the record that the client has seen. The client's next change must have a higher ballot. So if the
+    /// register has forgotten only outcomes up to this ballot, it has not forgotten the outcome of that change.
     pub seen: Ballot,
 }
 
@@ -133,7 +134,8 @@ impl RegisterRecord {
         self.make_knowing(&mut older, (ballot, known), change, expiry)
     }
 
-    /// Like `make`, but also looks for the change's earlier outcome in `older`, the outcomes evicted from the record.
+    /// Applies `change` unless it was applied before, like `make`. To recognize a retry, it also searches `older`, the
+    /// outcomes that were evicted from the record.
     pub(crate) fn make_knowing(
         &mut self,
         older: &mut OlderOutcomes,
@@ -212,9 +214,9 @@ impl RegisterRecord {
         core::str::from_utf8(value).ok()?.parse().ok()
     }
 
-    /// Merges this record with the record that another replica has `offered`. Returns `None` if that would break this
-    /// replica's promise; the replicas must then run a new Paxos round. If `votes` is false, the replica is not bound
-    /// by promises.
+    /// Merges this record with the copy that another replica has `offered`, keeping the newer value and the higher
+    /// promise. Returns `None` if taking the offered value would break this replica's Paxos promise; the replicas must
+    /// then run a new Paxos round. If `votes` is false, this replica does not vote, and its promise does not bind it.
     pub(crate) fn meet(&self, offered: &RegisterRecord, votes: bool) -> Option<RegisterRecord> {
         let promised = self.promised.max(offered.promised);
         let newer = if self.accepted < offered.accepted { offered } else { self };
@@ -311,7 +313,8 @@ impl RegisterRecord {
         reader.finish().map(|()| record)
     }
 
-    /// The version that a client has seen after it receives this record.
+    /// Returns the version of this record as it is sent to a client: the ballot of the value's last change, and the
+    /// ballot of the record.
     pub(crate) fn version(&self) -> Version {
         Version { written: self.written, seen: self.accepted }
     }

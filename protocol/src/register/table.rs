@@ -18,8 +18,8 @@ pub(crate) struct Registers {
     /// The queue of waiting changes for each key that has an active change.
     lines: BTreeMap<Token, VecDeque<Ticket>>,
     leads: Leads,
-    /// This shard's votes on its own Paxos requests, with their ticket and epoch. Queued until the end of the current
-    /// event.
+    /// The votes that this shard, as a replica, has cast on Paxos requests that it coordinates itself. Each has the
+    /// request's ID and epoch. They are queued until the end of the current event.
     pub(crate) votes: Vec<(Ticket, u64, Vote)>,
     /// The keys whose active request has ended, so that the next queued request can start.
     pub(crate) free: Vec<ObjectKey>,
@@ -59,19 +59,20 @@ impl Registers {
         self.leads.put(key, record, older);
     }
 
-    /// Removes and returns the cached record of `key`. It is valid for one ballot only.
+    /// Removes and returns the cached record of `key`, with which the next change can skip the Paxos prepare phase. It
+    /// is removed because it may be used only once.
     pub(crate) fn take_lead(&mut self, key: &ObjectKey) -> Option<(RegisterRecord, OlderOutcomes)> {
         self.leads.take(place(key), |lead| lead.key == *key).map(|lead| (lead.record, lead.older))
     }
 }
 
-/// A direct-mapped cache of the records that a majority has accepted under this shard's last ballot for the key. The
-/// next change of an evicted key needs a prepare phase.
+/// A direct-mapped cache of the register records that this shard has written last and that a majority has accepted. The
+/// next change of a cached key can skip the Paxos prepare phase.
 #[derive(Debug, Default)]
 struct Leads {
     places: Vec<Option<Box<Lead>>>,
     bytes: usize,
-    /// The slot at which the next eviction starts when the records take too many bytes.
+    /// The cache slot at which eviction continues the next time the cached records exceed their memory limit.
     hand: usize,
 }
 

@@ -1,9 +1,11 @@
-//! Scans the objects of a replica group that were written after a given log record, for incremental repair (a pull with
-//! a repair cursor).
+//! Scans the objects of a replica group that were written after a given log record, for incremental repair.
 //!
 //! ```text
 //! requester: naming its own recent objects ──hashes──► source: listing its recent objects ──► reading those not named
 //! ```
+//! The requesting replica sends the hashes of its own recently written objects. The source replica lists its recently
+//! written objects, and returns those whose hashes were not sent.
+//!
 //! The source reads only digests first, because it usually has nothing to send. A scan ends early if its result is
 //! large or it has taken too long. It then returns the token at which the next scan must start.
 
@@ -32,9 +34,11 @@ pub(crate) struct ChangeScan {
 
 #[derive(Debug)]
 enum ChangeStage {
-    /// On the requester: collects the tokens and hashes of its recently written objects.
+    /// The scan runs on the replica that requests repair. It collects the tokens and hashes of that replica's recently
+    /// written objects, so that the source need not send them.
     Naming(Vec<(Token, u64)>),
-    /// On the source: finds the token ranges of the recent objects whose hashes the requester did not send.
+    /// The scan runs on the replica that serves a repair request. It collects the token ranges of recently written
+    /// objects that the requester lacks, judging by the hashes in the request.
     Listing {
         lacking: Vec<TokenRange>,
         objects: usize,
@@ -47,13 +51,15 @@ enum ChangeStage {
 }
 
 impl ChangeScan {
-    /// Creates the requester's scan, which collects the hashes of its own recently written objects.
+    /// Creates the scan that a replica runs before it requests an incremental repair. It collects the hashes of the
+    /// local objects written after log record `since`.
     pub(super) fn naming(since: Lsn, tokens: TokenRange, now: Instant) -> ChangeScan {
         let (stage, ends_at) = (ChangeStage::Naming(Vec::new()), now + CHANGE_SCAN_TIME_MAX);
         ChangeScan { since, tokens, stage, known: BTreeSet::new(), ends_at, next: None }
     }
 
-    /// Creates the source's scan, which collects its recently written objects except those with a `known` hash.
+    /// Creates the scan that answers a request for incremental repair. It collects the local objects written after log
+    /// record `since`, except those whose hash is in `known`.
     pub(super) fn answering(since: Lsn, tokens: TokenRange, known: Vec<u64>, now: Instant) -> ChangeScan {
         let stage = match known.is_empty() {
             true => ChangeStage::Reading { objects: Vec::new(), bytes: 0 },
@@ -108,8 +114,9 @@ impl ChangeScan {
         goes_on
     }
 
-    /// Updates `rest`, the ranges still to be read, after a page: ends the scan at its time limit, and moves from
-    /// listing digests to reading objects.
+    /// Advances the scan after one page has been read. `rest` holds the token ranges still to be read, and is cleared
+    /// if the time limit has passed. Once all digests are listed, `rest` is set to the ranges whose full objects must
+    /// be read.
     pub(super) fn after_page(&mut self, rest: &mut VecDeque<TokenRange>, now: Instant) {
         if let Some(unread) = rest.front().filter(|_| self.ends_at <= now) {
             self.next = Some(unread.first);

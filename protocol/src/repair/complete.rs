@@ -1,11 +1,12 @@
-//! Tracks whether this shard has received the data that it must hold in the next ring.
+//! Tracks whether this shard has received the data that it must hold after a ring change.
 //!
-//! The next ring may take over only when it has every acknowledged write. So for each replica group whose replicas
-//! change, a replica of the next ring pulls from a majority of the group's current replicas, counting itself if it is
-//! one. That covers every write that was acknowledged by a quorum.
+//! The new ring may take over only when its replicas have every acknowledged write. So for each replica group whose
+//! replicas change, each replica in the new ring pulls the data from a majority of the current replicas. If it is a
+//! current replica itself, it counts as one of that majority. Any write acknowledged by a quorum is on at least one of
+//! those replicas.
 //!
-//! A source counts only if it had no wound (range with lost data) when it answered. A pull counts only if it ran in the
-//! current epoch, because a source that has adopted the epoch accepts no more writes from older ones.
+//! A pull counts only if its source had no lost data when it answered. The pull must also have run in the current
+//! topology epoch, because only then has the source stopped accepting writes from older epochs.
 
 use super::RepairState;
 use crate::ring::{ReplicaGroup, VNode};
@@ -27,7 +28,8 @@ impl Incomplete {
 }
 
 impl RepairState {
-    /// Recomputes the incomplete replica groups after a view change. Pulls from earlier epochs do not count.
+    /// Recomputes, after a topology change, which replica groups this shard must still pull before a new ring can take
+    /// over. Pulls from earlier epochs do not count.
     pub(super) fn begin_to_complete(&mut self, view: &ClusterView) {
         self.incomplete = Incomplete::default();
         if view.next.is_some() {
@@ -36,7 +38,8 @@ impl RepairState {
         }
     }
 
-    /// Recomputes which replica groups of `vnode` are incomplete, after a pull or a loss of data.
+    /// Recomputes which replica groups of `vnode` this shard must still pull before a new ring can take over. Called
+    /// after a pull or a loss of data.
     pub(super) fn look_whether_complete(&mut self, view: &ClusterView, vnode: VNode) {
         if view.next.is_none() {
             return;

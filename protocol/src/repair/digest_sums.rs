@@ -1,8 +1,9 @@
-//! Computes the digests of some Merkle tree nodes (parts) of a replica group, in steps of bounded time and memory.
+//! Computes the digests of selected nodes of a replica group's Merkle tree, in steps of bounded time and memory.
 //!
-//! Each step adds up the leaves with cached fingerprints, and returns the token ranges of the other leaves. The store
-//! scan reads those ranges and passes their objects to this module before the next step. The leaves may be replaced
-//! between steps, so progress is kept as a position in the virtual node.
+//! Each step combines the leaves whose hashes are cached, and returns the token ranges of the other leaves. The caller
+//! reads those ranges from the store and passes their objects to this module before the next step. The tree may get
+//! leaves of a different size between two steps. So progress is kept as a position in the virtual node's token range,
+//! not as a leaf index.
 
 use std::collections::VecDeque;
 
@@ -22,7 +23,8 @@ pub(crate) struct DigestSums {
     /// The tree nodes to digest, disjoint and in token order.
     parts: Vec<TreeNode>,
     digests: Vec<NodeDigest>,
-    /// The computation's progress: the first index at the tree's finest level that no step has covered yet.
+    /// How far the digests have been computed: the first position that no step has processed yet. Positions are node
+    /// indexes at the deepest possible level of the Merkle tree.
     covered: u64,
     /// The leaves that the current step reads from the store, in token order.
     readings: VecDeque<Reading>,
@@ -44,8 +46,9 @@ impl DigestSums {
         self.parts.last().is_none_or(|part| part.span().1 <= self.covered)
     }
 
-    /// Adds the next leaves with cached fingerprints to the digests. Returns the token ranges that must be read for the
-    /// other leaves, sorted and with adjacent ranges joined.
+    /// Performs one step of the digest computation, over the next Merkle tree leaves. Leaves with cached hashes are
+    /// added to the digests directly. For the others, returns the token ranges to read from the store, sorted and with
+    /// adjacent ranges joined.
     pub(super) fn step(&mut self, tree: &Tree, view: &ClusterView) -> Vec<TokenRange> {
         let (vnode, bits) = (self.group.vnode, view.ring.bits());
         let leaf_span = TreeNode::at(tree.level, 0).span().1;
@@ -85,8 +88,9 @@ impl DigestSums {
         unread
     }
 
-    /// Resizes the group's leaves for its number of objects, which is estimated from the first page of a full scan.
-    /// Returns true if the leaves were replaced. The computation then starts over, and can still use that page.
+    /// Resizes the leaves of the replica group's Merkle tree to suit its number of objects. That number is estimated
+    /// from `page`, the first page of a full scan. Returns true if the leaves were replaced. The digest computation
+    /// then starts over, but need not read that page again.
     pub(super) fn fit_leaves(
         &mut self,
         (page, whole): (&ScannedPage, TokenRange),
@@ -108,8 +112,8 @@ impl DigestSums {
         is_split
     }
 
-    /// Adds the hash `mark` of a scanned object to the digest and the leaf that contain its token. `purge_at` is the time
-    /// from which the object can be purged; see [`crate::event::ScannedObject::purge_at`].
+    /// Adds the hash `mark` of a scanned object to the Merkle tree node and the leaf that contain its `token`.
+    /// `purge_at` is the time from which the object can be purged; see [`crate::event::ScannedObject::purge_at`].
     pub(super) fn add(&mut self, token: Token, mark: u64, purge_at: Hlc, bits: VNodeBits) {
         // Skip objects beyond the current step, because the next step reads them again. They occur in the page that
         // caused the leaves to be resized.
@@ -134,7 +138,8 @@ impl DigestSums {
         }
     }
 
-    /// Caches the fingerprints of the leaves that end before `unread`, the next token to be read.
+    /// Caches the hashes of the Merkle tree leaves that the scan has read completely. `unread` is the next token to be
+    /// read, or `None` if nothing is left.
     pub(super) fn finish_leaves(&mut self, unread: Option<Token>, fingerprints: &mut Fingerprints) {
         while let Some(reading) = self.readings.front()
             && unread.is_none_or(|unread| reading.tokens.last < unread)

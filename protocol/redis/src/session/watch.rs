@@ -1,4 +1,4 @@
-//! The key that `WATCH` has named, on which the next `EXEC` depends.
+//! Tracks the key that a Redis client has named in `WATCH`. The next `EXEC` runs only if that key is unchanged.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 pub enum Watch {
     #[default]
     Nothing,
-    /// The `WATCH` command with this number is still reading the version of the key.
+    /// A `WATCH` command is still reading the version of the key. `number` identifies that command.
     Reading { keyspace: Arc<str>, key: Bytes, number: u32 },
     /// The watched key. `version` is opaque, and stays equal while the key is unchanged.
     Key { keyspace: Arc<str>, key: Bytes, version: [u64; 2] },
@@ -39,8 +39,8 @@ impl Watch {
         None
     }
 
-    /// Stores the version that the `WATCH` with this number has read; `None` if the read failed. Ignored after
-    /// `UNWATCH`.
+    /// Stores the key's version, as read by the `WATCH` command whose number is `finished`. A `version` of `None` means
+    /// that the read failed. Does nothing if `UNWATCH` has been called since.
     pub fn finish(&mut self, finished: u32, version: Option<[u64; 2]>) {
         if let Watch::Reading { keyspace, key, number } = self
             && *number == finished

@@ -1,8 +1,8 @@
-//! Failure suspicion from gossip: a shard is suspected if two members report it as silent. With fewer than two live
-//! members, all of them must report it.
+//! Decides from gossip which shards are suspected to be down. A shard is suspected if two members report that it does
+//! not answer them. If only one member is alive, its report is enough.
 //!
-//! A member that gets no answer may itself be the faulty one. So members report the shards that do not answer them, and
-//! each member counts these reports.
+//! One report is normally not enough, because a member that gets no answer may itself be the faulty one. Each member
+//! counts the reports on its own.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use crate::wire::gossip::NodeState;
 /// The liveness of a member, according to gossip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// No report of the member has arrived.
+    /// No status report from the member has arrived yet.
     Unheard,
     /// The member sends reports, and none of its shards is suspected.
     Alive,
@@ -53,7 +53,8 @@ pub struct MemberView {
 }
 
 impl MemberView {
-    /// The troubles (health problems) in the member's latest report, plus [`Trouble::Behind`] if the member lacks data.
+    /// The health problems that the member listed in its latest status report, plus [`Trouble::Behind`] if the member
+    /// lacks data.
     pub fn troubles(&self) -> Troubles {
         let Some((_, state)) = &self.said else { return Troubles::default() };
         state.troubles().and((!state.is_whole()).then_some(Trouble::Behind).into_iter().collect())
@@ -92,9 +93,10 @@ impl Gossip {
         accusers.into_iter().filter(|(_, count)| needed <= *count).map(|(shard, _)| shard).collect()
     }
 
-    /// True if a change in the list of silent shards that a member reports must be gossiped immediately. A new
-    /// suspicion is not urgent if enough members already share it. A withdrawn suspicion is always urgent, because a
-    /// shard is trusted again only when all members have withdrawn theirs.
+    /// True if a member's list of unresponsive shards has changed in a way that must be gossiped immediately.
+    ///
+    /// Adding a shard is urgent unless enough other members already report it. Removing a shard is always urgent,
+    /// because a shard is trusted again only when no member reports it.
     pub(super) fn changes_suspicion(&self, place: usize, before: &NodeState, state: &NodeState, now: Instant) -> bool {
         let is_back = before.silent.iter().any(|shard| !state.silent.contains(shard));
         let mut added = state.silent.iter().filter(|shard| !before.silent.contains(shard));
@@ -117,7 +119,8 @@ impl Gossip {
         }
     }
 
-    /// The state in a member's latest report, unless that is too old to be relied on.
+    /// Returns the state that `member` last reported through gossip, or `None` if there is no report that is recent
+    /// enough to rely on.
     fn speaking<'a>(&self, member: &'a Member, now: Instant) -> Option<&'a NodeState> {
         // Allow one repeat interval plus twenty gossip rounds, which is enough for nearly every report to arrive.
         let silence_max = self.say_again_after() + self.round() * 20;

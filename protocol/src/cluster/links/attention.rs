@@ -14,8 +14,8 @@ pub(super) struct Attention {
     looked: Instant,
     /// The time for which this shard has run without stalling, up to `looked`.
     listened: Duration,
-    /// The reading of this clock (run time without stalls) from which peers may be suspected again. Right after a
-    /// stall, their messages may still be in the kernel or in transit.
+    /// Peers are not suspected until this shard's run time, excluding stalls, reaches this value. It gives them a grace
+    /// period after a stall, when their messages may still be in the kernel or in transit.
     judges_from: Duration,
 }
 

@@ -39,7 +39,8 @@ impl Links {
         link.into_iter().for_each(|link| self.break_off(link, now, actions));
     }
 
-    /// Stops sending on a link. Unless the link closed cleanly, messages may be lost.
+    /// Stops using `link` for messages to `peer`. Unless the link closed cleanly, the peer is marked as unreachable,
+    /// because messages may have been lost.
     fn leave(&mut self, link: Ticket, peer: PeerShard, is_in_order: bool, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(route) = self.routes.get_mut(&peer).filter(|route| route.link == Some(link)) else { return };
         route.link = None;

@@ -1,4 +1,4 @@
-//! Why a dial has failed, as far as that affects the next dial.
+//! The reasons for a failed connection attempt to a peer. Only reasons that affect the next attempt are distinguished.
 
 use crate::wire::RejectReason;
 

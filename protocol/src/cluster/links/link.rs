@@ -16,7 +16,7 @@ pub(super) struct Link {
     /// The protocol version that both sides use.
     pub(super) version: PeerVersion,
     pub(super) is_dialled_here: bool,
-    /// The peer's clock when it dialled or accepted this link.
+    /// The time on the peer's clock at which the peer dialled or accepted this link.
     pub(super) greeted: Instant,
     /// When data last arrived on the link. Like `heard_alive`, it is measured on the `Attention` clock, which stops
     /// while this shard stalls.
@@ -26,7 +26,8 @@ pub(super) struct Link {
     habits: PhiAccrual,
     alive_said: Instant,
     pub(super) is_draining: bool,
-    /// True if the link was opened before the members agreed on the peer's key. It may lack TLS, so it is replaced.
+    /// True if the link was opened before the topology recorded the peer's TLS key. Such a link may not use TLS, so it
+    /// is replaced by a new one.
     pub(super) is_outdated: bool,
 }
 
@@ -67,8 +68,8 @@ impl Link {
         !self.is_outdated && !is_lost && is_preferred
     }
 
-    /// True if the peer dialled `new` after this link was established. The peer has then lost this link, and perhaps
-    /// messages on it.
+    /// True if the peer has lost this link, and perhaps messages on it. This is inferred when the peer dials the link
+    /// `new` although this one was already established.
     pub(super) fn is_lost_to_peer(&self, new: &Link) -> bool {
         !new.is_dialled_here && self.greeted < new.greeted
     }

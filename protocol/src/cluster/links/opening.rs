@@ -24,8 +24,8 @@ impl Links {
         self.open((greeting, version), false, now, actions)
     }
 
-    /// Registers the link of a successful dial to the shard `to`. Another shard of the node answers if the node has
-    /// fewer shards than assumed.
+    /// Registers the link that a successful dial to the shard `to` has opened. The link may lead to a different shard
+    /// of the same node, if that node has fewer shards than assumed.
     pub fn dial_succeeded(
         &mut self,
         to: PeerShard,
@@ -61,7 +61,7 @@ impl Links {
     }
 
     /// Records a failed dial to `node`, which determines the address of the next dial and whether it uses TLS. Returns
-    /// true if the node has probably moved to its agreed address.
+    /// true if the node has probably moved from the dialled address to the one recorded in the topology.
     fn note_failure(&mut self, node: NodeId, dial: PendingDial, failure: DialFailure, now: Instant) -> bool {
         if failure == DialFailure::Refused {
             self.nodes.get_mut(&node).into_iter().for_each(|node| node.has_refused = !dial.follows_refusal);
@@ -125,9 +125,9 @@ impl Links {
         link
     }
 
-    /// Makes `link` the active link to a peer's shard, and notifies the peer if it may have missed messages. That is
-    /// the case if the peer was unreachable, or if `has_missed` says that it lost a link that seemed to work on this
-    /// side.
+    /// Makes `link` the active link to a peer's shard. Also tells the peer that it may have missed messages, if it was
+    /// unreachable or `has_missed` is true. `has_missed` means that the peer lost an earlier link without this side
+    /// noticing.
     fn take_into_use(
         &mut self,
         link: Ticket,
@@ -147,8 +147,9 @@ impl Links {
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
     }
 
-    /// Records a node's details from its handshake greeting, and closes its old links if it has restarted. If its shard
-    /// count differs from the assumed one, returns the messages that were queued for its shards.
+    /// Records a node's details from its handshake, and closes its old links if it has restarted. If the node has a
+    /// different number of shards than assumed, the messages queued for it may be addressed to the wrong shards. They
+    /// are then removed and returned.
     fn meet(&mut self, greeting: PeerGreeting, now: Instant, actions: &mut Vec<LinkAction>) -> Vec<(u64, PeerMessage)> {
         let id = greeting.from.node;
         let Some(node) = self.nodes.get_mut(&id) else { return Vec::new() };

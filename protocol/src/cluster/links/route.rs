@@ -22,7 +22,8 @@ pub(super) struct Route {
     /// The link on which messages to the peer are sent.
     pub(super) link: Option<Ticket>,
     pub(super) dialling: Option<PendingDial>,
-    /// Consecutive failed dials and broken links. The peer is reachable only if this is 0.
+    /// The number of consecutive failures to dial the peer or to keep a link to it. The peer is reachable only if this
+    /// is 0.
     pub(super) failures: u32,
     /// True if the link has been silent for too long. The peer counts as unreachable, but the link stays open.
     pub(super) is_suspected: bool,
@@ -36,8 +37,8 @@ pub(super) struct Route {
     /// The time at which to tell the peer that it has missed messages. Set when a notice (one-way message) to the peer
     /// was lost.
     pub(super) owes_notice: Option<Instant>,
-    /// The state last reported to the shard core: the shard count of the peer's node, or `None` if the peer is
-    /// unreachable.
+    /// What was last reported to the protocol state machine about the peer: `Some` with the shard count of its node if
+    /// it was reachable, `None` if it was not.
     told: Option<NonZeroU16>,
 }
 
@@ -46,8 +47,8 @@ pub(super) struct Route {
 pub(super) struct PendingDial {
     pub(super) address: Arc<str>,
     pub(super) step: SearchStep,
-    /// The value of [`Links::has_refused_plain`] when the dial began. Dials to other shards of the node may change it
-    /// meanwhile.
+    /// True if, when this dial began, the node had refused a connection without TLS ([`Links::has_refused_plain`]). The
+    /// value is copied here because dials to the node's other shards may change the original.
     pub(super) follows_refusal: bool,
 }
 
@@ -77,7 +78,7 @@ impl Route {
         self.link.is_some() || self.dialling.is_some()
     }
 
-    /// True if the link is not a permanent one and has carried no message for `time`.
+    /// True if the link has carried no message for `time`. Always false for a link that is kept open permanently.
     pub(super) fn is_idle_for(&self, time: Duration, now: Instant) -> bool {
         !self.is_kept && time <= now - self.used
     }
@@ -94,9 +95,11 @@ impl Route {
         self.rests_until = now + pause.min(LINK_PAUSE_MAX);
     }
 
-    /// Reports a change in the reachability of `peer` to the shard core. `shards` is the shard count of the peer's
-    /// node, or `None` if the peer is unreachable. Drops the queued messages, which were planned for the previous
-    /// state, and returns their number.
+    /// Reports a change in the reachability of `peer` to the protocol state machine. `shards` is the shard count of the
+    /// peer's node, or `None` if the peer is unreachable.
+    ///
+    /// The messages queued for the peer are dropped, because they were created for its previous state. Returns the
+    /// number of dropped messages.
     pub(super) fn notify(&mut self, peer: PeerShard, shards: Option<NonZeroU16>, actions: &mut Vec<LinkAction>) -> u64 {
         let before = core::mem::replace(&mut self.told, shards);
         if before == shards && shards.is_some() {

@@ -25,8 +25,8 @@ pub struct LinkState {
 }
 
 impl Links {
-    /// The estimate of a node's monotonic clock since its last start. Deadlines sent to that node are expressed in this
-    /// clock.
+    /// Returns this shard's estimate of the monotonic clock of `node`. The estimate is reset when that node restarts.
+    /// Deadlines sent to the node are expressed in its clock.
     pub fn clock(&self, node: NodeId) -> RemoteClock {
         self.nodes.get(&node).map(|node| node.clock).unwrap_or_default()
     }
@@ -37,7 +37,8 @@ impl Links {
         Some((node.shards, node.client_addr.as_deref()))
     }
 
-    /// True if all permanent links to `node` are open, and no dial to another of its shards has failed.
+    /// True if `node` is fully reachable: the links to it that are kept open permanently all work, and no dial to its
+    /// other shards has failed.
     pub fn is_up(&self, node: NodeId) -> bool {
         self.states_of(node).all(|state| state.is_up)
     }

@@ -5,7 +5,7 @@ use crate::key_list::replica::KeyAnswer;
 use crate::register::vote::Vote;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 
-/// The messages queued for a link that is not open yet, each with the epoch in which it was planned.
+/// The messages queued for a link that is not open yet, each with the topology epoch in which it was created.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     messages: Vec<(u64, PeerMessage)>,

@@ -24,8 +24,8 @@ pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) 
 }
 
 impl Put {
-    /// Assigns the write its dot (unique write ID) and builds the key's new object. Returns `None` if the write must
-    /// wait until a higher clock bound is durable.
+    /// Assigns the write its dot (unique write ID) and builds the key's new object. Returns `None` if the hybrid clock
+    /// has reached its upper bound; the write must then wait until a higher bound is on disk.
     pub(super) fn make(
         &self,
         current: Option<&LoadResult>,

@@ -40,8 +40,8 @@ pub(super) fn next_turn(key: &ObjectKey, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Moves requests from the key's queue into the active operation's batch, unless that operation has already sent
-/// changes.
+/// Adds the requests that are queued for the key to the active operation, so that one Paxos attempt serves them all.
+/// Does nothing once that operation has sent changes to the replicas.
 fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'_>) {
     while !register.is_out() && register.requests.len() < REGISTER_CLIENTS_MAX {
         let Some(next) = cx.state.registers.next(&register.key) else { return };
@@ -57,8 +57,9 @@ fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'
     }
 }
 
-/// Starts an attempt by choosing a ballot. The successor of this shard's last ballot for the key needs no prepare
-/// phase, because replicas that accept a ballot also promise its successor.
+/// Starts a Paxos attempt by choosing a ballot. If this shard made the key's last change, it uses the successor of that
+/// ballot and skips the prepare phase. That is safe because a replica that accepts a ballot also promises its
+/// successor.
 pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut register) = take(ticket, operations) else { return };
     gather(&mut register, operations, cx);

@@ -31,8 +31,9 @@ pub(super) fn agreed(
     succeed(ticket, record, operations, cx);
 }
 
-/// Handles a replica's promise of a higher `ballot` to another coordinator. Drops the cached record, so that the next
-/// change runs a prepare phase, and advances the clock, so that the next ballot is higher than `ballot`.
+/// Reacts to the news that a replica has promised a higher `ballot` to another coordinator. Drops the cached record of
+/// `key`, so that the next change runs a prepare phase. Also advances the clock, so that this shard's next ballot is
+/// higher than `ballot`.
 pub(super) fn give_way(key: &ObjectKey, ballot: Ballot, cx: &mut Context<'_>) {
     cx.state.registers.take_lead(key);
     // If `ballot` is too far ahead, the clock stays unchanged. The replica then rejects the next ballot too, but
@@ -48,8 +49,8 @@ pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut 
     free(register, cx);
 }
 
-/// Fails the requests of the current attempt. Edits that may already have taken effect are retried until their
-/// deadline.
+/// Fails the requests of the current Paxos attempt. Read-modify-write edits that may already have taken effect are not
+/// failed, but retried until their deadline.
 pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let (now, is_out) = (cx.now.instant, register.is_out());
@@ -69,8 +70,8 @@ fn free(register: Box<Register>, cx: &mut Context<'_>) {
     }
 }
 
-/// Removes a finished operation. If some replicas may lack its record, an [`Outstanding`] replaces it and waits for
-/// their answers.
+/// Removes and returns a finished register operation. If some replicas may still lack the new record, leaves an
+/// [`Outstanding`] operation in its slot to wait for their acknowledgements.
 fn take_ended(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) -> Option<Box<Register>> {
     let register = get_mut(ticket, operations)?;
     if !register.is_spreading {

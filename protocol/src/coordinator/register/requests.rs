@@ -37,13 +37,13 @@ pub(super) enum Purpose {
     Get(Requester),
     Change(Requester, Box<Change>, Version),
     Edit(Requester, Arc<dyn Edit>, EditAnswers),
-    /// A no-op change that makes the replicas agree on a record that repair could not merge. Holds the ticket (ID) of
-    /// the repair operation to notify.
+    /// A no-op change that makes the replicas agree on a register whose copies repair could not merge. Holds the ID of
+    /// the repair operation to notify, if any.
     Settle(Option<Ticket>),
 }
 
-/// The answers that an edit (a read-modify-write function) produced, one for each Paxos attempt, with the attempt's
-/// ballot. All are kept, because a later attempt may find that any of them took effect.
+/// The answers that an edit (a read-modify-write function) has produced, one for each Paxos attempt, with the attempt's
+/// ballot. All are kept, because it is not known until later which attempt took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
 /// The outcome that a request reports if a majority accepts the record of the current attempt.
@@ -63,13 +63,13 @@ pub(super) enum Effect {
     /// The request left the value unchanged in this attempt: it only reads, its condition failed, or an earlier attempt
     /// applied it.
     Nothing,
-    /// An edit was applied, but left the value unchanged.
+    /// The request's edit (read-modify-write function) ran, but left the value unchanged.
     Looked,
     Written,
 }
 
-/// The ballot under which an earlier attempt applied the batch's edits, if any. The edits of an attempt are applied
-/// together, so one result covers all.
+/// Tells whether an earlier Paxos attempt has already applied an operation's edits, and if so under which ballot. An
+/// attempt applies all its edits together, so one result holds for all of them.
 pub(super) type EditsMade = Result<Option<Ballot>, Rejection>;
 
 impl RegisterRequest {
@@ -90,7 +90,8 @@ impl RegisterRequest {
         matches!(self.purpose, Purpose::Get(Requester::Watcher(_)))
     }
 
-    /// True if the request is an edit. Requesters do not retry edits, so the coordinator retries until the deadline.
+    /// True if the request is an edit (a read-modify-write function). The requester never retries an edit, so the
+    /// coordinator keeps retrying it until the deadline.
     pub(super) fn is_edit(&self) -> bool {
         matches!(self.purpose, Purpose::Edit(..))
     }
@@ -152,8 +153,9 @@ impl RegisterRequest {
         Ok(effect)
     }
 
-    /// Gives this request's write a version other than `ballot`, because a later request of the same batch has
-    /// overwritten the value. Otherwise two clients would see different values with the same version.
+    /// Changes the version reported for this request's write from `ballot` to a slightly lower one. Called when a later
+    /// request in the same Paxos attempt overwrites the value. Otherwise two clients would see different values with
+    /// the same version.
     pub(super) fn lose_version(&mut self, record: &mut RegisterRecord, ballot: Ballot) {
         if let (Purpose::Change(_, change, _), Outcome::Changed(version, _)) = (&self.purpose, &mut self.outcome)
             && *version == ballot
@@ -219,7 +221,8 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Converts a `rejection` into a request's failure. `is_out` is true if an earlier attempt has sent the request.
+    /// Converts the `rejection` of a register change into the failure to report. `is_out` is true if an earlier Paxos
+    /// attempt has already sent the change to the replicas, so that it may take effect.
     pub(super) fn of(rejection: Rejection, is_out: bool) -> Failure {
         match rejection {
             // A later change from the same client has been applied, so this change may have been applied before it. Its
