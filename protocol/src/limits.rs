@@ -391,7 +391,7 @@ pub const PACE_LEAST_SHARE: u64 = 4;
 /// The number of load measurements over which throttled repair ramps back up to its full rate. Together they take a few
 /// seconds.
 pub const PACE_STEPS: u64 = 32;
-/// Limits the hints for one virtual node to a fraction of the space for all hints: one part in this many. This keeps
+/// Limits the hints for one replica group to a fraction of the space for all hints: one part in this many. This keeps
 /// one failed replica from using up all the space.
 pub const HINT_VNODE_PART: u64 = 16;
 /// The default limit for all hints of a shard, in bytes.

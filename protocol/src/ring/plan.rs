@@ -190,8 +190,8 @@ fn is_much_better(old: Excess, new: Excess) -> bool {
 /// Gives each joining node its first vnode. If no joining node can get one, moves another vnode to make that possible
 /// in the plan's next step. Returns false in that case, because the current step must then end.
 fn admit(draft: &mut Draft) -> bool {
-    let pending_connections = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
-    for (admitted, newcomer) in pending_connections.collect::<Vec<u16>>().into_iter().enumerate() {
+    let joining = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
+    for (admitted, newcomer) in joining.collect::<Vec<u16>>().into_iter().enumerate() {
         if give_one(draft, |_, _| newcomer) {
             continue;
         }
