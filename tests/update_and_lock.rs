@@ -82,6 +82,17 @@ fn a_lease_is_renewed_until_the_lock_is_taken_away_or_the_cluster_is_gone() {
     assert_eq!(client.get("job", &registers).expect("an answer").values, ["another holder"]);
 
     client.delete("job", &registers).expect("deleted");
+    let (lock, holder) = (acquire(), client.get("job", &registers).expect("an answer").values.remove(0));
+    client.put("job", "another holder", &registers).expect("stored");
+    assert!(eventually(|| !lock.is_held()));
+    client.put("job", holder.clone(), &registers).expect("stored");
+    assert_eq!(client.get("job", &registers).expect("an answer").values, [holder]);
+    assert!(!lock.release().expect("an answer"));
+    assert!(
+        !client.get("job", &registers).expect("an answer").is_found(),
+        "the release frees a lost lock, not the loss"
+    );
+
     drop(acquire());
     assert_eq!(expires_at(), None, "a dropped lock is released");
     let lock = acquire();

@@ -230,14 +230,23 @@ impl Lease {
         Ok(is_held.then(|| sent_at + (self.duration - LEASE_MARGIN)))
     }
 
-    /// Keeps renewing the lease until the lock is lost or the `released` channel fires. Then deletes the lock's key,
-    /// unless it now belongs to another holder.
-    async fn hold(self, valid_until: watch::Sender<Instant>, released: oneshot::Receiver<()>) -> Result<bool, Error> {
-        let was_held = tokio::select! {
-            _ = released => Instant::now() < *valid_until.borrow(),
+    /// Renews the lease until the lock is lost or the `released` channel fires. On release, deletes the lock's key unless
+    /// it belongs to another holder.
+    async fn hold(
+        self,
+        valid_until: watch::Sender<Instant>,
+        mut released: oneshot::Receiver<()>,
+    ) -> Result<bool, Error> {
+        let is_released = tokio::select! {
+            _ = &mut released => true,
             () = self.renew_until_lost(&valid_until) => false,
         };
+        let was_held = is_released && Instant::now() < *valid_until.borrow();
         drop(valid_until);
+        if !is_released {
+            // The rest of the lease is the holder's time to stop its work, so the key must stay until the release.
+            let _ = released.await;
+        }
         match self.change(Condition::Value(self.holder.clone()), Action::Delete).await {
             Ok(is_deleted) => Ok(was_held && is_deleted),
             Err(_) if !was_held => Ok(false),
