@@ -18,10 +18,7 @@ pub(crate) enum Hangup {
 /// terminates the process immediately.
 pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Failure> {
     let failed = |error| Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"));
-    // If SIGHUP was ignored at startup, as under `nohup`, it stays ignored.
-    let is_ignored = std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores(&status, SIGHUP));
-    let wanted: &[i32] = if is_ignored { &[SIGTERM, SIGINT] } else { &[SIGTERM, SIGINT, SIGHUP] };
-    let mut signals = Signals::new(wanted).map_err(failed)?;
+    let mut signals = Signals::new(termination_signals()).map_err(failed)?;
     // Only one signal is ever sent, so one slot is enough.
     let (sender, receiver) = flume::bounded(1);
     let pass_on = move || {
@@ -44,6 +41,12 @@ pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Fa
     };
     std::thread::Builder::new().name("signals".to_owned()).spawn(pass_on).map_err(failed)?;
     Ok(receiver)
+}
+
+/// The signals that ask this process to stop. If SIGHUP was ignored at startup, as under `nohup`, it stays ignored.
+pub(crate) fn termination_signals() -> &'static [i32] {
+    let is_ignored = std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores(&status, SIGHUP));
+    if is_ignored { &[SIGTERM, SIGINT] } else { &[SIGTERM, SIGINT, SIGHUP] }
 }
 
 /// True if `status`, the text of `/proc/self/status`, lists `signal` as ignored.

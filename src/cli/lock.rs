@@ -6,18 +6,23 @@
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command};
+use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use rondo_client::blocking::{Client, Lock};
 use rondo_client::{Error, Options};
-use rustix::process::{Pid, Signal, getppid, kill_process, kill_process_group, set_parent_process_death_signal};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, getppid, kill_process, kill_process_group, set_parent_process_death_signal,
+    waitid,
+};
+use signal_hook::consts::{SIGINT, SIGTSTP};
+use signal_hook::iterator::Signals;
 
 use super::refusal::explain;
 use super::target::Target;
 use super::text::parse_time;
 use super::{Exit, Failure, Outcome, eprint_line};
-use crate::signals::{self, Hangup};
+use crate::signals::termination_signals;
 
 pub(super) const HELP: &str = "Examples:
   rondo lock nightly-report -- ./report.sh
@@ -76,27 +81,12 @@ struct Running {
 pub(crate) fn lock(arguments: &LockArguments) -> Outcome {
     let client = arguments.target.connect()?;
     let lock = acquire(&client, arguments)?;
-    let signals = signals::listen(Hangup::Ends)?;
     let failed = |error| Failure::new(Exit::Failed, format!("cannot run the command: {error}"));
-    let mut running = Running::start(&arguments.command, lock.fence()).map_err(failed)?;
-    let status = loop {
-        if let Some(status) = running.child.try_wait().map_err(failed)? {
-            break status;
-        }
-        if !lock.is_held() {
-            running.end().map_err(failed)?;
-            return Err(Failure::new(
-                Exit::CutShort,
-                format!("the lock {:?} was lost: the command was terminated", arguments.name),
-            ));
-        }
-        // Forward signals to the command, except Ctrl-C on a terminal, which already reaches the whole foreground
-        // group.
-        match signals.recv_timeout(CHECK_INTERVAL) {
-            Ok("SIGINT") if !running.has_group => {}
-            Ok(_) => running.signal(Signal::TERM),
-            Err(_) => {}
-        }
+    let signals = Signals::new(termination_signals()).map_err(failed)?;
+    let running = Running::start(&arguments.command, lock.fence()).map_err(failed)?;
+    let Some(status) = running.supervise(&lock, signals).map_err(failed)? else {
+        let message = format!("the lock {:?} was lost: the command was terminated", arguments.name);
+        return Err(Failure::new(Exit::CutShort, message));
     };
     match lock.release() {
         Ok(true) => {}
@@ -135,6 +125,39 @@ impl Running {
         Ok(Running { child: wrapper.env("RONDO_FENCE", fence.to_string()).spawn()?, has_group })
     }
 
+    /// Waits for the command to exit, and forwards signals to it. Returns `None` if it was ended because the lock was
+    /// lost. After a signal no process of its group survives, because the lock is released next.
+    fn supervise(mut self, lock: &Lock, mut signals: Signals) -> io::Result<Option<ExitStatus>> {
+        if self.has_group {
+            // Ctrl-Z would stop only this process, and the command would outlive the lease.
+            signals.add_signal(SIGTSTP)?;
+        }
+        let mut stop_requests = 0;
+        while !self.has_exited()? {
+            if !lock.is_held() {
+                return self.end().map(|_| None);
+            }
+            for signal in signals.pending().filter(|signal| *signal != SIGTSTP) {
+                stop_requests += 1;
+                // On a terminal, Ctrl-C reaches the command directly.
+                if self.has_group || signal != SIGINT {
+                    self.signal(Signal::TERM);
+                }
+            }
+            if 1 < stop_requests {
+                return self.end().map(Some);
+            }
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+        if 0 < stop_requests && self.has_group { self.end() } else { self.child.wait() }.map(Some)
+    }
+
+    /// True if the command has exited. It is not reaped, so its PID still names its process group.
+    fn has_exited(&self) -> io::Result<bool> {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        Ok(waitid(WaitId::Pid(Pid::from_child(&self.child)), options)?.is_some())
+    }
+
     fn signal(&self, signal: Signal) {
         let pid = Pid::from_child(&self.child);
         // Fails only if the processes have ended.
@@ -143,11 +166,11 @@ impl Running {
 
     /// Terminates the command with SIGTERM, then SIGKILL. The child is reaped only after both signals, so that its PID
     /// cannot have been reused.
-    fn end(&mut self) -> io::Result<()> {
+    fn end(&mut self) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
         std::thread::sleep(KILL_AFTER);
         self.signal(Signal::KILL);
-        self.child.wait().map(drop)
+        self.child.wait()
     }
 }
 

@@ -105,6 +105,26 @@ fn the_command_ends_when_its_lock_is_lost_or_its_holder_is_killed() {
 }
 
 #[test]
+fn no_process_of_a_command_outlives_its_lock_after_signals() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let worker = "(trap '' TERM; echo started; sleep 600) &";
+    for (on_signal, signals) in [("exit 1", 1), ("true", 2)] {
+        let script = format!("trap 'echo signalled; {on_signal}' TERM; {worker} wait; wait; wait");
+        let (mut holder, mut lines) = start(&cluster, &["lock", "job", "--", "sh", "-c", &script]);
+        assert_eq!(next_line(&mut lines), "started");
+        send(holder.id(), Signal::TERM);
+        assert_eq!(next_line(&mut lines), "signalled");
+        if signals == 2 {
+            // A stopped process would not handle the second signal.
+            send(holder.id(), Signal::TSTP);
+            send(holder.id(), Signal::TERM);
+        }
+        assert!(end_of(&mut holder).is_some_and(|status| !status.success()));
+        assert!(lines.all(|line| line.expect("text") == "signalled"), "the pipe is closed");
+    }
+}
+
+#[test]
 fn redis_notifications_are_refused_with_the_name_of_the_command() {
     let cluster = TestCluster::start(1, 1);
     for command in ["CONFIG SET notify-keyspace-events KEA", "PSUBSCRIBE __keyspace@0__:*"] {
