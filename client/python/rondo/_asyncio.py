@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 
 from ._errors import RondoError
 from ._event_loop import run
-from ._following import async_events_of
+from ._following import AsyncEvents
 from ._locks import AsyncLock
 from ._operations import Data, Delete, Get, K, Put, Seconds, V, key_list, pairs_of, step_of, ttl_seconds
 from ._results import Change, Entry, FeedEvent, KeyState, Written, sum_of
@@ -96,7 +96,7 @@ class AsyncClient(Settings):
 
         States in between may be skipped. While too many nodes fail it logs a warning, and goes on without a gap.
         """
-        return async_events_of(self._calls.watch(keys))
+        return AsyncEvents(self._calls.watch(keys))
 
     def feed(
         self, prefix: Data = "", *, cursor: str | None = None, from_now: bool = False, part: tuple[int, int] = (0, 1)
@@ -110,4 +110,4 @@ class AsyncClient(Settings):
             from_now: Without a cursor, skips that listing.
             part: `(index, count)`, counted from 0, so that several consumers can divide the keys.
         """
-        return async_events_of(self._calls.feed(prefix, cursor, from_now, part))
+        return AsyncEvents(self._calls.feed(prefix, cursor, from_now, part))

@@ -1,5 +1,6 @@
 """Iterates over the events of a watch or a feed."""
 
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Iterator
 from typing import TypeVar
@@ -23,7 +24,7 @@ def events_of(call: "_native.Call[_native.Events[E]]") -> Iterator[E]:
             yield event
 
 
-async def async_events_of(call: "_native.Call[_native.Events[E]]") -> AsyncIterator[E]:
+async def _async_events(call: "_native.Call[_native.Events[E]]") -> AsyncIterator[E]:
     events = await run(call)
     while True:
         event = await run(events.next())
@@ -31,3 +32,24 @@ async def async_events_of(call: "_native.Call[_native.Events[E]]") -> AsyncItera
             _log.warning(_STALLED, event)
         else:
             yield event
+
+
+class AsyncEvents(AsyncIterator[E]):
+    """An iterator that survives a cancelled wait, such as a timeout, and loses no event to it."""
+
+    def __init__(self, call: "_native.Call[_native.Events[E]]") -> None:
+        self._events = _async_events(call)
+        self._pending: asyncio.Future[E] | None = None
+
+    async def __anext__(self) -> E:
+        if self._pending is None:
+            self._pending = asyncio.ensure_future(anext(self._events))
+        pending = self._pending
+        # Unlike `await pending`, a cancellation of this wait does not reach the generator.
+        await asyncio.wait([pending])
+        self._pending = None
+        return pending.result()
+
+    def __del__(self) -> None:
+        if self._pending is not None and not self._pending.get_loop().is_closed():
+            self._pending.get_loop().call_soon_threadsafe(self._pending.cancel)

@@ -7,7 +7,7 @@
 //! A forked child inherits the sockets and the epoll instance of its parent, but not its threads. The child starts its
 //! own engine and leaks the inherited one, because dropping it would unregister the parent's sockets.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -44,6 +44,8 @@ pub struct Engine {
     demands: watch::Sender<usize>,
     background: Thread,
     driven_at: Mutex<Instant>,
+    /// Completed once the background thread drives the runtime for the rest of the engine's life.
+    is_kept_running: Once,
 }
 
 /// Holds the underlying Rust client, and connects it to the cluster on first use.
@@ -106,7 +108,14 @@ impl Engine {
         let ((demands, counted), driven) = (watch::channel(0), Arc::clone(&runtime));
         let thread = thread::Builder::new().name("rondo-client".to_owned()).spawn(move || drive(&driven, counted))?;
         let (background, driven_at) = (thread.thread().clone(), Mutex::new(Instant::now()));
-        Ok(Engine { runtime, connector: Arc::new(connector), demands, background, driven_at })
+        Ok(Engine {
+            runtime,
+            connector: Arc::new(connector),
+            demands,
+            background,
+            driven_at,
+            is_kept_running: Once::new(),
+        })
     }
 
     /// Runs `future` on this thread for at most `time`.
@@ -120,6 +129,14 @@ impl Engine {
         });
         *lock(&self.driven_at) = Instant::now();
         output
+    }
+
+    /// Makes the background thread drive the runtime from now on. A watched cache needs that, because its hits do no I/O.
+    pub fn keep_running(&self) {
+        self.is_kept_running.call_once(|| {
+            self.change_demands(|count| count + 1);
+            self.background.unpark();
+        });
     }
 
     pub fn demand(self: &Arc<Engine>) -> Demand {

@@ -26,6 +26,7 @@ pub struct Keyspace {
     connections: Py<Connections>,
     reads: Options,
     writes: Options,
+    is_watched: bool,
 }
 
 #[pymethods]
@@ -51,6 +52,7 @@ impl Keyspace {
         Ok(Keyspace {
             connections: connections.unbind(),
             reads,
+            is_watched,
             writes: options.level(level("w", w)?).repeatable(is_repeatable),
         })
     }
@@ -198,6 +200,9 @@ impl Keyspace {
         &self,
         request: impl FnOnce(Client, Options) -> F + Send + 'static,
     ) -> PyResult<Call> {
+        if self.is_watched {
+            self.connections.get().engine()?.keep_running();
+        }
         let options = self.reads.clone();
         self.call(|client| request(client, options), Failure::of_read)
     }

@@ -51,6 +51,8 @@ def test_asyncio_has_watches_and_feeds(cluster, key):
         async with rondo.AsyncClient(*cluster.addresses, timeout=60) as client:
             states, feed = client.watch(key), client.feed(key, from_now=True)
             assert (await anext(states)).value is None and isinstance(await anext(feed), rondo.Progress)
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(anext(states), 0.05)
             await client.put(key, "one")
             assert (await anext(states)).value == b"one"
             async for event in feed:
