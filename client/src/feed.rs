@@ -19,6 +19,7 @@ use crate::limits::{FEED_MEMORY_BYTES, REFRESH_INTERVAL_MIN};
 use crate::options::Options;
 use crate::outcome::Get;
 use crate::watch::exchange::{Exchange, shards_in, state_of};
+use crate::watch::memory::ValueMemory;
 
 /// Selects which keys a [`Feed`] covers and where it starts. By default it covers all keys, and starts by listing their
 /// current states.
@@ -216,7 +217,7 @@ impl Feed {
     /// Limits the memory used by values that have arrived but that the program has not consumed yet; see
     /// [`Watch::share_memory`](crate::Watch::share_memory).
     pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Feed {
-        self.exchange.memory = Some(bytes);
+        self.exchange.memory = Some(ValueMemory::new(bytes));
         self
     }
 

@@ -51,6 +51,8 @@ pub const WATCHED_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum duration of the long polls that keep watched cache entries up to date. It applies even if gets set a very
 /// small `max_staleness`.
 pub const WATCHED_WAIT_MIN: Duration = Duration::from_millis(30);
+/// The most bytes that one watch or feed takes of a shared memory budget, unless a single value is larger.
+pub const SHARED_MEMORY_BYTES_EACH: u32 = 2 * 1024 * 1024;
 /// Default maximum number of keys in the cache of get results.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
 /// Default maximum size of the cache of get results, in bytes.

@@ -4,6 +4,7 @@
 
 pub(crate) mod cached;
 pub(crate) mod exchange;
+pub(crate) mod memory;
 mod requests;
 
 use core::time::Duration;
@@ -13,11 +14,12 @@ use bytes::Bytes;
 use rondo_protocol::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, WATCH_WAIT_MAX};
 use rondo_protocol::now;
 use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::watch::{Follower, FollowerEvent};
+use rondo_protocol::watch::{Follower, FollowerEvent, Following};
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
 use crate::error::{BadInput, Error};
+use crate::limits::WATCHED_WAIT_MIN;
 use crate::options::Options;
 use crate::outcome::Get;
 use exchange::{Exchange, shards_in, state_of};
@@ -117,10 +119,18 @@ impl Watch {
 
     /// Limits the memory used by values that have arrived but that the program has not consumed yet. Each value holds
     /// one permit of the semaphore `bytes` per byte. If too few permits are free, the value is read again later. Many
-    /// watches and feeds can share one semaphore, which should have enough permits for the largest value.
+    /// watches and feeds can share one semaphore, which should have enough permits for the largest value. Each of them
+    /// takes at most 2 MiB, or one larger value.
     pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Watch {
-        self.exchange.memory = Some(bytes);
+        self.exchange.memory = Some(memory::ValueMemory::new(bytes));
         self
+    }
+
+    /// Sets how long each later request waits at a replica for a change: 30 ms to 20 s, by default 20 s. An idle watch
+    /// renews its requests this often. Those of a dropped watch stay for the rest of their wait, and count against the
+    /// replica's limit, so choose a short wait for a short-lived watch.
+    pub fn set_wait(&mut self, wait: Duration) {
+        self.follower.set_wait(wait.clamp(WATCHED_WAIT_MIN, WATCH_WAIT_MAX));
     }
 
     /// Like `next`, but also returns when the event was known to be up to date. That time is given as a duration since

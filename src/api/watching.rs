@@ -5,6 +5,7 @@
 //! Each stream runs in its own task, which drops the follower after a timeout if the HTTP client stops reading.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -111,6 +112,13 @@ impl Subscription {
             source,
             _memory: permit,
         })
+    }
+
+    /// Sets how long the later requests of a watch of keys wait at the replicas; see [`Watch::set_wait`].
+    pub(super) fn set_wait(&mut self, wait: Duration) {
+        if let UpdateSource::Keys(watch) = &mut self.source {
+            watch.set_wait(wait);
+        }
     }
 
     /// Waits for the next update. An error ends the subscription.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rondo_client::blocking::Client;
 use rondo_client::{Error, FeedCursor, FeedEvent, FeedWanted, Get, Options, WatchEvent};
 use rondo_command_line::TextReader;
+use rustix::io::Errno;
 use serde_json::{Value, json};
 
 use super::data::get_json;
@@ -26,7 +27,8 @@ Prints one JSON object a line. {"event":"key",…} has the fields of `rondo get 
 States in between may be skipped, but a key never goes back to an older one.
 
 With --prefix or --all, {"event":"reset"} begins a listing of all keys, and {"event":"loaded"} ends it: keys that it has not
-named are absent. With --cursor-file a later run continues where this one ended, and may repeat some lines."#;
+named are absent. With --cursor-file a later run continues where this one ended, and may repeat some lines.
+A line in a pipe counts as delivered, so a reader that crashes may miss some: write to a file instead."#;
 
 /// The shortest time between two writes of the cursor file.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -168,6 +170,10 @@ fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Failure {
 
 /// Saves the change feed's resume cursor in `file`, replacing the file atomically.
 fn save_cursor(file: &Path, cursor: &FeedCursor) -> Result<(), Failure> {
+    // After a power cut the cursor must not be ahead of the output. Pipes and terminals cannot be synced.
+    if let Err(error @ (Errno::IO | Errno::NOSPC | Errno::DQUOT)) = rustix::fs::fdatasync(io::stdout()) {
+        return Err(io::Error::from(error).into());
+    }
     let next = file.with_added_extension("next");
     let written = File::create(&next).and_then(|mut out| {
         out.write_all(format!("{cursor}\n").as_bytes())?;

@@ -52,6 +52,16 @@ fn a_long_poll_answers_when_the_key_differs_from_its_tag_or_its_time_is_over() {
 }
 
 #[test]
+fn long_polls_that_return_at_once_leave_no_requests_at_the_replicas() {
+    let cluster = TestCluster::start(1, 1);
+    let (mut http, admin) = (Http::connect(cluster.nodes()[0].http), cluster.nodes()[0].admin);
+    cluster.put("key", "value");
+    (0..100).for_each(|_| assert_eq!(http.ask("GET /v1/kv/default/key?wait_ms=60000", "", b"").status, 200));
+    assert!(eventually(|| 100.0 <= metric(admin, "rondo_watch_gets_total")));
+    assert!(metric(admin, "rondo_watch_requests") < 100.0);
+}
+
+#[test]
 fn events_resume_from_the_last_id_and_end_when_the_right_is_revoked() {
     let cluster = TestCluster::start(3, 1);
     cluster.put("user:1", "a\n\ndata: b");

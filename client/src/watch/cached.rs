@@ -10,8 +10,7 @@ use std::time::SystemTime;
 
 use ahash::AHashMap;
 use bytes::Bytes;
-use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, WATCH_WAIT_MAX};
-use rondo_protocol::watch::Following;
+use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
 use rondo_protocol::wire::request::Level;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -35,6 +34,8 @@ struct WatchedKeyspace {
     current: Duration,
     /// Wakes the keyspace's watch task when this client has written a watched key.
     written: Arc<Notify>,
+    /// When a key was last added to the watch or removed from it.
+    changed_at: Duration,
 }
 
 #[derive(Debug)]
@@ -143,10 +144,14 @@ impl WatchedKeyspace {
             match entry.stage {
                 _ if is_unused => {
                     watch.remove(key);
+                    self.changed_at = now;
                     (self.key_bytes, self.value_bytes) = (self.key_bytes - key.len(), self.value_bytes - entry.clear());
                     return false;
                 }
-                EntryStage::New if may_change => watch.add(key),
+                EntryStage::New if may_change => {
+                    watch.add(key);
+                    self.changed_at = now;
+                }
                 EntryStage::Written => watch.repeat(key),
                 EntryStage::New | EntryStage::Watched(_) => return true,
             }
@@ -155,7 +160,9 @@ impl WatchedKeyspace {
         });
         // An entry can be one to two long-poll waits old, so set the wait to a third of the smallest `max_staleness`.
         let least = self.entries.values().map(|entry| entry.wanted.1).min().unwrap_or_default();
-        watch.follower.set_wait((least / 3).clamp(WATCHED_WAIT_MIN, WATCH_WAIT_MAX));
+        // A change of the keys abandons the requests, which stay at the replicas for their wait. With a wait that grows
+        // with the time since the last change, few are abandoned at once.
+        watch.set_wait((least / 3).min(now - self.changed_at + WATCHED_CHANGE_INTERVAL));
     }
 
     fn fill(&mut self, key: &Bytes, get: &Get, asked_at: Duration, now: Duration) {

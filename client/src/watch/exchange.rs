@@ -14,9 +14,10 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::watch::{FollowerFailure, Following};
 use rondo_protocol::wire::DataAnswer;
 use rondo_protocol::wire::reply::Refusal;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use super::memory::{Permits, ValueMemory};
 use super::requests::{self, EndedRequest};
 use crate::client::{Client, wrong_kind};
 use crate::error::Error;
@@ -38,10 +39,10 @@ pub(crate) struct Exchange {
     /// The error that has ended the watch.
     pub(crate) fatal: Option<Error>,
     /// An optional semaphore that limits the bytes of received values that the program has not consumed yet.
-    pub(crate) memory: Option<Arc<Semaphore>>,
+    pub(crate) memory: Option<ValueMemory>,
     /// The permits held from the `memory` semaphore, one per byte, for received values that have not been delivered to
     /// the program yet.
-    permits: Vec<OwnedSemaphorePermit>,
+    permits: Vec<Permits>,
     /// The channel on which finished requests report their outcomes. It can be unbounded because the watch's state
     /// machine limits the number of requests in flight.
     ended: (mpsc::UnboundedSender<EndedRequest>, mpsc::UnboundedReceiver<EndedRequest>),

@@ -12,9 +12,10 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::watch::{FollowerQuery, FollowerRequest, FollowerRequestId};
 use rondo_protocol::wire::DataAnswer;
 use rondo_protocol::wire::reply::Refusal;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+use super::memory::{Permits, ValueMemory};
 use crate::connection::unreachable;
 use crate::error::Error;
 use crate::pool::Pool;
@@ -29,7 +30,7 @@ pub(super) struct EndedRequest {
     pub(super) is_read: bool,
     pub(super) outcome: Result<WatchReply, Error>,
     /// The semaphore permits that account for the returned values, if the watch has a memory limit.
-    pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(super) permit: Option<Permits>,
 }
 
 /// Sends `request` from a background task, which reports the outcome to `ended`. For a `CHANGES` request, the long-poll
@@ -39,7 +40,7 @@ pub(super) fn spawn(
     routing: &Routing,
     FollowerRequest { id, to, query }: FollowerRequest,
     timeout: Duration,
-    (ended, memory): (mpsc::UnboundedSender<EndedRequest>, Option<Arc<Semaphore>>),
+    (ended, memory): (mpsc::UnboundedSender<EndedRequest>, Option<ValueMemory>),
 ) {
     let target = pool.address_of(routing, to.node).map(|address| Target { address, shard: Some(to.shard) });
     let (pool, epoch, is_read) = (Arc::clone(pool), routing.epoch(), matches!(query, FollowerQuery::Read(_)));
@@ -62,11 +63,11 @@ pub(super) fn spawn(
 
 /// Reserves permits from `memory` for the values of a read, or replaces the outcome with `Busy` if too few are free.
 /// Admitted values are copied, because a slice would keep the whole receive buffer alive.
-fn admit(outcome: &mut Result<WatchReply, Error>, memory: Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+fn admit(outcome: &mut Result<WatchReply, Error>, memory: ValueMemory) -> Option<Permits> {
     let Ok(WatchReply::Read(read)) = outcome else { return None };
     let DataAnswer::Found { values, context, .. } = &mut read.answer else { return None };
     let bytes = context.len() + values.iter().map(Bytes::len).sum::<usize>();
-    let permit = memory.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).ok();
+    let permit = memory.reserve(bytes);
     match permit {
         Some(_) => values.iter_mut().chain([context]).for_each(|bytes| *bytes = Bytes::copy_from_slice(bytes)),
         None => *outcome = Err(Error::Refused { refusal: Refusal::Busy, retry_after: None }),

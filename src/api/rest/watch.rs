@@ -64,13 +64,15 @@ pub(super) async fn await_change(
 ) -> Result<(), Problem> {
     let known = Tags::read(&head.headers, &header::IF_NONE_MATCH)?;
     let mut subscription = Subscription::begin(rest, head, keyspace, Followed::Keys(vec![key.to_vec().into()])).await?;
+    // The requests of a poll stay at the replicas after its end. They wait long only once the poll itself must wait.
+    subscription.set_wait(Duration::ZERO);
     let changed = async {
         loop {
-            if let Update::Key(_, get) = subscription.next().await?
-                && known.as_ref().map_or(get.is_found(), |tags| !tags.name_state(&get, false))
-            {
+            let Update::Key(_, get) = subscription.next().await? else { continue };
+            if known.as_ref().map_or(get.is_found(), |tags| !tags.name_state(&get, false)) {
                 return Ok(());
             }
+            subscription.set_wait(wait);
         }
     };
     tokio::time::timeout(wait, changed).await.unwrap_or(Ok(()))
