@@ -15,6 +15,7 @@ mod object;
 mod peer_body;
 mod redis_commands;
 mod reply_body;
+mod saved_cursors;
 mod seeds;
 mod wal_segment;
 
@@ -26,6 +27,7 @@ pub use object::object;
 pub use peer_body::peer_body;
 pub use redis_commands::redis_commands;
 pub use reply_body::reply_body;
+pub use saved_cursors::saved_cursors;
 pub use seeds::{Target, targets};
 pub use wal_segment::wal_segment;
 

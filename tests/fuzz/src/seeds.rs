@@ -1,5 +1,6 @@
 //! The seed inputs for fuzzing: the golden frames of the protocol and valid samples of all on-disk formats.
 
+use crate::saved_cursors::{saved_cursors, saved_sample};
 use crate::{
     client_body, client_frame, context, disk_format, disk_samples, object, peer_body, redis_commands, reply_body,
     wal_segment,
@@ -38,6 +39,7 @@ pub fn targets() -> Vec<Target> {
         Target { name: "redis_commands", body: redis_commands, seeds: redis_dialogues() },
         Target { name: "wal_segment", body: wal_segment, seeds: vec![("batch".to_owned(), batch())] },
         Target { name: "disk_format", body: disk_format, seeds: disk_samples().collect() },
+        Target { name: "saved_cursors", body: saved_cursors, seeds: vec![("new".to_owned(), saved_sample())] },
     ]
 }
 

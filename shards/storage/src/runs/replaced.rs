@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 const REPLACED: &str = "replaced";
-const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
+pub(crate) const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
 /// The number of records sampled from each new run to estimate how many bytes of older runs it supersedes. The estimate
 /// has an error of about 4 %.
 const SAMPLE_RECORDS: u64 = 512;

@@ -4,6 +4,7 @@ use super::format::{FOOTER_BYTES, Footer};
 use super::name::Tokens;
 use super::outline::{Outline, OutlineBuilder};
 use super::record::{self, Entry, Kind, Spot, write_record};
+pub(crate) use super::replaced::FORMAT as REPLACED;
 use crate::filter::{FILTER_HEAD_BYTES, FilterBuilder, KeyFilter, RunFilter, seal};
 use crate::purge::Purgeable;
 use crate::record::Lsn;

@@ -24,6 +24,7 @@ use crate::wal::{DATA_AT, SegmentHeader};
 use crate::wounds::{self, Wound, WoundCause, Wounds};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 
 /// An on-disk format with its own reader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,10 +53,12 @@ pub enum Format {
     CatalogueName,
     /// The header of a catalogue (a shard's index of key names).
     CatalogueHeader,
+    /// The file with the bytes of superseded records in each run.
+    Replaced,
 }
 
 impl Format {
-    pub const ALL: [Format; 12] = [
+    pub const ALL: [Format; 13] = [
         Format::Manifest,
         Format::Identity,
         Format::Wounds,
@@ -68,6 +71,7 @@ impl Format {
         Format::RunName,
         Format::CatalogueName,
         Format::CatalogueHeader,
+        Format::Replaced,
     ];
 
     /// A valid sample, with a value in every field.
@@ -92,6 +96,7 @@ impl Format {
             Format::BackupManifest => sample_backup().encode(),
             Format::CatalogueName => catalogue::samples::name(),
             Format::CatalogueHeader => catalogue::samples::header(),
+            Format::Replaced => samples::REPLACED.encode(&BTreeMap::from([("run-1", 4096), ("run-2", 0)])),
         }
     }
 
@@ -106,7 +111,12 @@ impl Format {
                 put_crc(bytes, at, |bytes| rondo_checksum::crc32c(&bytes[..at]));
             }
             Format::RunName => {}
-            Format::Manifest | Format::Identity | Format::Wounds | Format::SegmentHeader | Format::BackupManifest => {
+            Format::Manifest
+            | Format::Identity
+            | Format::Wounds
+            | Format::SegmentHeader
+            | Format::BackupManifest
+            | Format::Replaced => {
                 let end = bytes.trim_ascii_end().len();
                 let line = bytes[..end].iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
                 bytes.truncate(line);
@@ -132,6 +142,7 @@ impl Format {
             Format::BackupManifest => Some(BackupManifest::decode(bytes).ok()?.encode()),
             Format::CatalogueName => catalogue::samples::read_name(bytes),
             Format::CatalogueHeader => catalogue::samples::read_header(bytes),
+            Format::Replaced => reread::<BTreeMap<String, u64>>(samples::REPLACED, bytes),
         }
     }
 }
