@@ -40,6 +40,8 @@ fn a_small_keyspace_beside_a_large_one_is_listed_counted_and_dropped() {
         };
         assert!(eventually(|| is_near(size(&cluster, "default"))), "{:?}", size(&cluster, "default"));
         assert_eq!(metric(admin, "rondo_keyspace_keys{keyspace=\"settings\"}"), 3.0);
+        let bytes = metric(admin, "rondo_keyspace_bytes{keyspace=\"settings\"}");
+        assert!((30.0..600.0).contains(&bytes), "{bytes} bytes for three short keys and values");
         assert_eq!(metric(admin, "rondo_catalogue_failures_total"), 0.0);
     }
     let shown = http_json(admin, "/overview").expect("an answer");
