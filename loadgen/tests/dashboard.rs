@@ -93,9 +93,9 @@ fn the_dashboard_finds_all_that_it_asks_for() {
     let failed = "rondo_load_failed_total{operation=\"get\",reason=\"bad_quorum\"}";
     let page = load.wait_for_page(|page| value(page, failed) > 0.0);
     let series = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-    let document = include_str!("../../docs/benchmarks.md");
+    let document = include_str!("../../docs/loadgen.md");
     let unknown: Vec<_> = series.filter(|name| !document.contains(&format!("| `{name}` |"))).collect();
-    assert_eq!(unknown, [""; 0], "docs/benchmarks.md does not list them");
+    assert_eq!(unknown, [""; 0], "docs/loadgen.md does not list them");
     server.behave(Behaviour::Proper);
     let directory = tempfile::tempdir().expect("a directory");
     let scrape = format!(
