@@ -184,6 +184,7 @@ fn incarnation_of(cluster: &mut TestCluster) -> u64 {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn of_a_damaged_backup_everything_else_is_restored_and_what_is_not_is_told_exactly() {
     let mut cluster = TestCluster::start(1, 1);
     let backups = cluster.directory.path().join("backups");
@@ -336,6 +337,7 @@ fn ctrl_c_ends_the_job_of_a_backup_or_scrub_and_leaves_nothing_that_counts() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_node_that_is_killed_amid_a_backup_leaves_none_and_makes_the_next_one() {
     let mut cluster = TestCluster::start(1, 1);
     fill_much(&cluster);
@@ -411,6 +413,7 @@ fn a_scrub_of_a_sound_node_ends_well_and_a_damaged_identity_is_named() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_scrub_that_is_due_begins_by_itself_and_is_noted() {
     let mut cluster = TestCluster::lay_out(1, 1);
     let data = cluster.directory.path().join("n0");

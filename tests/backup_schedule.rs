@@ -13,6 +13,7 @@ fn one_node() -> (TestCluster, Shell) {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_schedule_outlives_its_first_member_and_prunes_what_has_expired() {
     let mut cluster = TestCluster::start(3, 1);
     let shell = Shell::beside(&cluster);
@@ -72,6 +73,7 @@ fn a_schedule_that_cannot_be_right_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_broken_chain_is_named_and_the_next_backup_is_full() {
     let (_cluster, shell) = one_node();
     for (place, damage, listed) in [

@@ -62,6 +62,7 @@ fn restart_with_keys(cluster: &mut TestCluster, index: usize, keys: &str, loses_
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn status_follows_a_change_of_the_cluster_key_and_names_the_node_that_it_has_missed() {
     let mut cluster = TestCluster::start_with(3, 1, "vnode-bits = 4\n");
     cluster.put("key", "value");

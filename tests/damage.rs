@@ -15,6 +15,7 @@ fn code_of_get(cluster: &TestCluster, key: &str) -> Option<i32> {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_loss_is_told_exactly_and_stays_until_it_is_accepted() {
     let mut cluster = TestCluster::start(1, 1);
     let data = cluster.directory.path().join("n0").display().to_string();

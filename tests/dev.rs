@@ -105,6 +105,7 @@ fn add(dev: &Dev, words: &str) -> (Child, String) {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_node_that_was_added_and_stopped_is_started_again_until_it_leaves() {
     let dev = Dev::start();
     let (mut added, said) = add(&dev, "Ctrl-C");

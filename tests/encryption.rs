@@ -102,6 +102,7 @@ fn fill_again(cluster: &TestCluster) {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_stolen_disk_or_backup_shows_no_keyspace_key_or_value() {
     for engine in ["sled", "lsm"] {
         let mut cluster = TestCluster::lay_out(1, 1);

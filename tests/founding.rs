@@ -96,6 +96,7 @@ fn the_service_manager_hears_that_a_node_runs_before_there_is_a_cluster() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn strangers_are_not_let_in_and_hear_why() {
     let mut cluster = TestCluster::lay_out(3, 1);
     // A node that joins only itself becomes a cluster on an operator's command.
@@ -177,6 +178,7 @@ fn what_has_a_successor_or_was_removed_does_not_come_back_not_even_as_a_copy() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn keepers_that_come_back_empty_get_a_vote_again_when_an_operator_gives_up_what_they_had() {
     let mut cluster = TestCluster::start(3, 1);
     assert!(cluster.rondo(&["put", "key", "value", "--w", "all"]).status.success());

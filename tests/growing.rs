@@ -48,6 +48,7 @@ fn settled(cluster: &TestCluster) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn three_nodes_become_five_lose_one_for_good_and_go_back_to_three_under_load() {
     let mut cluster = TestCluster::three_of_five();
     let (kept, busy) = (Account::open("kept", 1000, 500), Account::open("busy", 200, 100));
@@ -108,6 +109,7 @@ fn keys_get_fewer_copies_and_more_again_under_load() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn orders_count_who_answers_now_and_say_what_the_cluster_can_lose() {
     let mut cluster = TestCluster::three_of_five();
     let plan = order(&cluster, &["leave", "n2"]);
@@ -159,6 +161,7 @@ fn a_new_node_takes_the_place_of_a_dead_one_and_nothing_else_moves() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_cluster_goes_on_without_most_of_its_keepers() {
     let mut cluster = TestCluster::lay_out(5, 1);
     cluster.configure("vnode-bits = 7\n");

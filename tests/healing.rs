@@ -46,6 +46,7 @@ fn a_node_that_was_dead_while_keys_changed_soon_has_no_old_one() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_restart_lists_only_the_keys_that_have_changed_even_after_a_kill() {
     const KEYS: usize = 20_000;
     const CHANGED: usize = 30;
@@ -70,6 +71,7 @@ fn a_restart_lists_only_the_keys_that_have_changed_even_after_a_kill() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
     let mut cluster = TestCluster::start(3, 2);
     let value_bytes = if is_long() { 65_000 } else { 2 * 1024 };
@@ -108,6 +110,7 @@ fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn nodes_are_restarted_one_after_the_other_under_load_and_no_request_fails() {
     let mut cluster = TestCluster::start(3, 2);
     let account = Account::open("rolling", 1000, 500);
@@ -125,6 +128,7 @@ fn nodes_are_restarted_one_after_the_other_under_load_and_no_request_fails() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn deleted_keys_leave_the_disks_when_every_member_has_heard_of_it() {
     const KEYS: usize = 2000;
     let mut cluster = TestCluster::start_with(3, 1, "sweep-interval-seconds = 1\n");

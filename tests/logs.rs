@@ -95,6 +95,7 @@ fn a_log_that_nobody_reads_stops_neither_requests_nor_the_end_of_the_node() {
 }
 
 #[test]
+#[ignore = "second tier: needs root, and waits for the watchdog"]
 fn a_log_that_nobody_reads_does_not_stop_the_watchdog() {
     let mut cluster = TestCluster::lay_out(1, 1);
     let (mut child, _reader) = node_without_reader(&mut cluster);
@@ -104,7 +105,12 @@ fn a_log_that_nobody_reads_does_not_stop_the_watchdog() {
     };
     // The frozen thread itself ends when it wakes up.
     let threads = PathBuf::from(format!("/proc/{}/task", child.id()));
-    let has_ended = eventually(|| std::fs::read_dir(&threads).is_ok_and(|threads| threads.count() <= 2));
+    // A core dump keeps the other threads alive until then.
+    let is_dumping = || {
+        std::fs::read_to_string(threads.with_file_name("status")).is_ok_and(|status| status.contains("CoreDumping:\t1"))
+    };
+    let has_ended =
+        eventually(|| is_dumping() || std::fs::read_dir(&threads).is_ok_and(|threads| threads.count() <= 2));
     drop(frozen);
     if !has_ended {
         child.kill().expect("the process is ours");

@@ -104,6 +104,7 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     let mut cluster = TestCluster::start(3, 1);
     put(&cluster, 0..100, "value");
@@ -142,6 +143,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn where_two_disks_were_lost_at_once_it_is_said_that_writes_may_be_gone() {
     let mut cluster = TestCluster::start(3, 1);
     let said = "possible data loss: two replicas";

@@ -98,7 +98,12 @@ mod tests {
         let login = login.map(|user| basic(user, user));
         let request = login.iter().fold(request, |request, login| request.header(header::AUTHORIZATION, login));
         let request = request.body(Body::empty()).expect("a request");
-        TowerToHyperService::new(router.clone()).call(request).await.expect("it cannot fail")
+        // The guard never waits. A handler may wait for the node, which does not exist here.
+        let answer = TowerToHyperService::new(router.clone()).call(request);
+        match tokio::time::timeout(std::time::Duration::from_secs(2), answer).await {
+            Ok(answer) => answer.expect("it cannot fail"),
+            Err(_) => axum::response::IntoResponse::into_response(StatusCode::GATEWAY_TIMEOUT),
+        }
     }
 
     fn users() -> Access {

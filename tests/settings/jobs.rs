@@ -31,12 +31,14 @@ fn a_scrub_begins_when_the_last_one_is_older_than_the_interval() {
 
 /// Settings: `repair-mib-per-second`
 #[test]
+#[ignore = "second tier: slow"]
 fn a_lost_disk_is_filled_no_faster_than_set() {
     fill_slowly("vnode-bits = 6\nrepair-mib-per-second = 1\n");
 }
 
 /// Settings: `fill-mib-per-second`
 #[test]
+#[ignore = "second tier: slow"]
 fn stored_records_fill_a_lost_disk_no_faster_than_set() {
     fill_slowly("vnode-bits = 6\nfill-mib-per-second = 1\n");
 }

@@ -82,6 +82,7 @@ fn order(cluster: &TestCluster, words: &str) {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_copy_equals_the_keyspace_after_kills_a_lost_disk_a_join_and_restarts_of_the_consumer() {
     let mut cluster = TestCluster::three_of_five();
     let client = Client::connect(&cluster.addresses()[..3]).expect("connected");
@@ -220,6 +221,7 @@ fn a_cursor_of_another_cluster_prefix_or_dropped_keyspace_is_refused() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_consumer_that_stops_reading_falls_out_of_the_tail_and_misses_nothing() {
     let cluster = TestCluster::start(1, 1);
     let (client, mut mirror) = (cluster.connect(), Mirror::default());

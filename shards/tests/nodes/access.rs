@@ -61,6 +61,7 @@ fn a_member_that_has_lost_its_disk_comes_back_to_a_closed_cluster() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn two_of_three_nodes_of_a_closed_cluster_lose_their_disks_and_are_filled_by_the_third() {
     let mut cluster = Cluster::start_with(1, Some('1'));
     let client = |cluster: &Cluster, place: usize| {

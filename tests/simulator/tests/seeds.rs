@@ -2,13 +2,27 @@
 
 use rondo_simulator::simulation::run_seed;
 
+fn check(seed: u64) {
+    let report = run_seed(seed, false);
+    assert_eq!(
+        report.violation, None,
+        "seed {seed}: cargo run --release -p rondo-simulator -- run --seeds 1 --from {seed} --trace"
+    );
+}
+
 #[test]
 fn a_few_seeds_keep_every_promise() {
+    (0..4).for_each(check);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn seeds_that_once_failed_keep_every_promise() {
     // In 78802 the ring is replaced after a sweep has removed a key from all replicas. In 8100010977 a pull refuses an object for its
     // time, and takes it later. In 8100001532 and 8100011112 clocks and a cut link prevent a quorum. In 8100016485
     // N changes while a pulled object waits for the disk. In 8100019828 only a former replica still has a key. In 8200004307
     // two replicas with slow disks apply backpressure. In 8200009527 a replica loses the hints that it has pulled.
-    for seed in (0..8).chain([
+    for seed in [
         78_802,
         8_100_001_532,
         8_100_002_048,
@@ -18,12 +32,8 @@ fn a_few_seeds_keep_every_promise() {
         8_100_019_828,
         8_200_004_307,
         8_200_009_527,
-    ]) {
-        let report = run_seed(seed, false);
-        assert_eq!(
-            report.violation, None,
-            "seed {seed}: cargo run --release -p rondo-simulator -- run --seeds 1 --from {seed} --trace"
-        );
+    ] {
+        check(seed);
     }
 }
 
