@@ -89,7 +89,7 @@ pub struct CoverKeyspace {
 }
 
 /// The name of a fake keyspace entry in the manifest; no real keyspace has this name. The entry's policy field holds
-/// the [`Coverage`] (the topology at backup time) as JSON. A field of its own is not possible, because the earliest
+/// the [`BackupCoverage`] (the topology at backup time) as JSON. A field of its own is not possible, because the earliest
 /// readers of manifest version 3 reject unknown fields.
 const COVER: &str = "";
 
