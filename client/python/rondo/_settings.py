@@ -84,6 +84,7 @@ class Settings:
         Args:
             max_staleness: Lets gets return a cached result that was requested at most this long ago.
             watched: Has a watch keep those results fresh, so that only a change of the key costs a request.
+                A background thread then does the client's I/O, which makes its other calls somewhat slower.
             repeatable: Retries a write whose outcome is unknown. Only for keys where a second write does no harm.
         """
         old, other = self._options, copy.copy(self)
