@@ -4,7 +4,7 @@ use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
 
 use super::BackupOrder;
 
-/// What the next backup builds on: a chain of earlier backups if it is incremental, or nothing if it is a full backup.
+/// The base of the next backup: a chain of earlier backups if it is incremental, or nothing if it is a full backup.
 pub(super) enum Base {
     Increment(Box<Chain>),
     /// The next backup is a full one. If an incremental backup was intended but is impossible, this holds the reason.

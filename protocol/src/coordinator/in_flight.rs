@@ -87,7 +87,7 @@ const NEVER: Instant = Instant(u64::MAX);
 /// The granularity of wake times. Rounding them up limits scans for due operations to a thousand a second.
 const WAKE_NANOS: u64 = 1_000_000;
 
-/// What one operation counts against the shard's limits on operations in progress: the bytes that it holds, and whether
+/// One operation's share of the shard's limits on operations in progress: the bytes that it holds, and whether
 /// it has already replied.
 #[derive(Clone, Copy, Debug, Default)]
 struct Room {

@@ -23,7 +23,7 @@ type Rack = Vec<u16>;
 struct Place {
     /// The index of the rack that fills this position in the repeating sequence of nodes.
     rack: usize,
-    /// Which of its rack's positions in the repeating sequence of nodes this is, counted from 0.
+    /// The index of this position among those of its rack in the repeating sequence of nodes.
     member: usize,
 }
 

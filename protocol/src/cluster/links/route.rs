@@ -37,7 +37,7 @@ pub(super) struct Route {
     /// The time at which to tell the peer that it has missed messages. Set when a notice (one-way message) to the peer
     /// was lost.
     pub(super) owes_notice: Option<Instant>,
-    /// What was last reported to the protocol state machine about the peer: `Some` with the shard count of its node if
+    /// The last report to the protocol state machine about the peer: `Some` with the shard count of its node if
     /// it was reachable, `None` if it was not.
     told: Option<NonZeroU16>,
 }

@@ -24,7 +24,7 @@ pub(super) struct Demand {
     pub(super) needs_login: bool,
 }
 
-/// What a Redis connection wants to do next. The connection's limits on requests and memory may still make it wait.
+/// The next action of a Redis connection. The connection's limits on requests and memory may still make it wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wish {
     /// Read more bytes from the client.
