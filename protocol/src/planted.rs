@@ -183,6 +183,12 @@ mod switch {
     pub fn is_planted(bug: Planted) -> bool {
         ACTIVE.get() == Some(bug)
     }
+
+    /// True if a bug is planted on the current thread. An assertion that a planted bug can trip is skipped then,
+    /// because a panic would end the run before a checker has found the bug.
+    pub fn is_any_planted() -> bool {
+        ACTIVE.get().is_some()
+    }
 }
 
 #[cfg(not(feature = "planted"))]
@@ -195,6 +201,12 @@ mod switch {
     /// Always returns false, because this build lacks the feature `planted` and cannot inject bugs.
     #[inline(always)]
     pub fn is_planted(_bug: super::Planted) -> bool {
+        false
+    }
+
+    /// Always returns false, like [`is_planted`].
+    #[inline(always)]
+    pub fn is_any_planted() -> bool {
         false
     }
 }

@@ -36,8 +36,9 @@
 //!    change, a failure is reported as unknown, never as refused.
 //! 6. Only the active operation of a key chooses ballots on this shard.
 //!
-//! The simulator's checker `linearizable` detects violations of 1 to 5 in the clients' results. `pause` asserts 6 for
-//! retries.
+//! The coordinator asserts its own part of each: `write` 1, `agreed` and `conclude_read` 2, `advance` 3 and 4,
+//! `Register::fail` 5, `bid` and `pause` 6. The rest spans nodes: durable votes, lost promises and retries at another
+//! coordinator. The simulator's checker `linearizable` detects those violations in the clients' results.
 
 mod changing;
 mod ending;
@@ -51,10 +52,12 @@ use super::Requester;
 use super::context::Context;
 use super::in_flight::{InFlight, Operation};
 use super::plan::{Access, Plan};
+use super::quorum::Quorum;
 use super::replica_set::ReplicaSet;
 use crate::causality::Ballot;
 use crate::limits::{REGISTER_PAUSE, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
 use crate::now::Instant;
+use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::record::{RegisterRecord, Version};
 use crate::ring::ObjectKey;
@@ -277,6 +280,11 @@ fn replan(register: &mut Register, cx: &mut Context<'_>) -> Result<(), Refusal> 
     Ok(())
 }
 
+/// True if more than half of the current ring's replicas have answered, whatever number `quorum` requires.
+fn has_majority(quorum: &Quorum) -> bool {
+    quorum.copies() / 2 < quorum.answered()
+}
+
 fn get_mut(ticket: Ticket, operations: &mut InFlight) -> Option<&mut Register> {
     match operations.get_mut(ticket) {
         Some(Operation::Register(register)) => Some(register),
@@ -315,7 +323,12 @@ impl Register {
     /// Fails and removes the requests for which `ended` returns true.
     fn fail(&mut self, refusal: Refusal, ended: impl Fn(&RegisterRequest) -> bool, cx: &mut Context<'_>) {
         let (failure, receipt) = (Failure { refusal, is_out: self.is_out() }, self.plan.receipt());
+        let is_proposing = matches!(self.stage, RegisterStage::Accepting { .. });
         for request in self.requests.extract_if(.., |request| ended(request)) {
+            debug_assert!(
+                failure.is_out || !is_proposing || !request.is_change() || is_any_planted(),
+                "invariant 5: a change is refused after it was sent to the replicas"
+            );
             request.fail(failure, receipt, &self.key, cx);
         }
     }

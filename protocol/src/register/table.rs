@@ -39,6 +39,11 @@ impl Registers {
         (line.len() < REGISTER_QUEUE_MAX).then(|| line.push_back(ticket)).map(|()| false)
     }
 
+    /// True if `key` has an active change, so that further changes must queue.
+    pub(crate) fn is_active(&self, key: &ObjectKey) -> bool {
+        self.lines.contains_key(&key.token())
+    }
+
     /// The next request in the queue of `key`.
     pub(crate) fn next(&self, key: &ObjectKey) -> Option<Ticket> {
         self.lines.get(&key.token())?.front().copied()
@@ -57,6 +62,11 @@ impl Registers {
     /// the prepare phase.
     pub(crate) fn lead(&mut self, key: &ObjectKey, record: &RegisterRecord, older: OlderOutcomes) {
         self.leads.put(key, record, older);
+    }
+
+    /// True if a record of `key` is cached.
+    pub(crate) fn has_lead(&self, key: &ObjectKey) -> bool {
+        self.leads.places.get(place(key)).and_then(Option::as_ref).is_some_and(|lead| lead.key == *key)
     }
 
     /// Removes and returns the cached record of `key`, with which the next change can skip the Paxos prepare phase. It

@@ -8,7 +8,7 @@ use crate::causality::{Ballot, ClockError};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::REGISTER_CLIENTS_MAX;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::OlderOutcomes;
 use crate::register::acceptor::Ask;
 use crate::register::edit::EditId;
@@ -62,6 +62,10 @@ fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'
 /// successor.
 pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut register) = take(ticket, operations) else { return };
+    debug_assert!(
+        register.has_turn && cx.state.registers.is_active(&register.key) || is_any_planted(),
+        "invariant 6: only the active operation of a key chooses a ballot"
+    );
     gather(&mut register, operations, cx);
     register.stage = RegisterStage::Waiting;
     register.outbid = None;
@@ -129,6 +133,10 @@ pub(super) fn write(
         return give_up(ticket, Refusal::ClockSkew, operations, cx);
     }
     let Some(mut register) = take(ticket, operations) else { return };
+    debug_assert!(
+        record.accepted < ballot && !cx.state.registers.has_lead(&register.key) || is_any_planted(),
+        "invariant 1: {ballot:?} can propose a second record"
+    );
     gather(&mut register, operations, cx);
     record.expire(cx.now.wall);
     register.apply(ballot, &mut record, older, cx);

@@ -1,10 +1,11 @@
 //! Ends the requests of a register: replies to them, and lets the next request of the key begin.
 
-use super::{Register, get_mut, pause, take};
+use super::{Register, get_mut, has_majority, pause, take};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::missed::Outstanding;
+use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::record::RegisterRecord;
 use crate::ring::ObjectKey;
@@ -19,6 +20,10 @@ pub(super) fn agreed(
     cx: &mut Context<'_>,
 ) {
     if let Some(register) = get_mut(ticket, operations) {
+        debug_assert!(
+            has_majority(&register.plan.quorum) || is_any_planted(),
+            "invariant 2: a reply reports a record that no majority has accepted"
+        );
         match register.outbid {
             Some(ballot) => give_way(&register.key, ballot, cx),
             None if !is_own => {}

@@ -3,12 +3,12 @@
 use super::changing::enter;
 use super::ending::succeed;
 use super::rounds::{accept, ask};
-use super::{Register, RegisterStage, take};
+use super::{Register, RegisterStage, has_majority, take};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::replica_set::ReplicaSet;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::acceptor::Ask;
 use crate::register::record::RegisterRecord;
 use crate::ticket::Ticket;
@@ -81,6 +81,10 @@ pub(super) fn conclude_read(
         }
     }
     if agreeing.is_reached() || is_planted(Planted::ReadLeavesDoubt) {
+        debug_assert!(
+            has_majority(&agreeing) || is_any_planted(),
+            "invariant 2: a get reports a record that no majority holds"
+        );
         let ticket = operations.insert(Operation::Register(register), None);
         return succeed(ticket, &record, operations, cx);
     }

@@ -9,7 +9,9 @@ use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::replica_set::ReplicaSet;
+use crate::limits::REGISTER_TRY_MAX;
 use crate::node::NodeId;
+use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
 use crate::register::acceptor::{self, Ask, Asker};
 use crate::register::record::RegisterRecord;
@@ -113,6 +115,17 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
         return;
     }
     if quorum.is_reached() {
+        debug_assert!(
+            register.plan.epoch == cx.state.view.epoch || is_any_planted(),
+            "invariant 3: the answers of an earlier epoch decide a round"
+        );
+        debug_assert!(
+            !register.has_turn
+                || cx.now.instant - register.bid_at <= REGISTER_TRY_MAX
+                || quorum.replicas().count() == 1
+                || is_any_planted(),
+            "invariant 4: an attempt has outlasted its time limit"
+        );
         if register.lacks_own_vote() {
             if register.plan.me.is_none_or(|me| quorum.failed().has(me.into())) {
                 give_up(ticket, register.refusal, operations, cx);
