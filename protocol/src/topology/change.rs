@@ -268,6 +268,11 @@ impl Topology {
             Change::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
             Change::SetBackups(schedule) => topology.backups.clone_from(schedule),
         }
+        debug_assert!(
+            topology.sweeps == self.sweeps
+                || self.next.is_none() && matches!(change, Change::Sweep { epoch, .. } if *epoch == self.epoch),
+            "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a ring change"
+        );
         // The members must not agree on a topology without a valid ring.
         topology.view(topology.members[0].id())?;
         Ok(topology)

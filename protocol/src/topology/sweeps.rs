@@ -24,8 +24,7 @@
 //!
 //! 1. Every member is settled in the epoch that a sweep ends (`ShardCore::is_settled`). An absent member therefore
 //!    blocks sweeps. The keepers refuse a proposal that names another epoch.
-//! 2. `horizon.time <= swept.time <= latest.time`, and none of them decreases. `Sweeps::with` ensures this by
-//!    construction.
+//! 2. `horizon.time <= swept.time <= latest.time`, and none of them decreases.
 //! 3. A shard issues only times later than the latest sweep that it knows (`ShardClock::pass`). Deletes therefore need
 //!    no synchronised clocks.
 //! 4. A tombstone counts as absent only when the horizon has reached it.
@@ -33,9 +32,13 @@
 //!    wounded. Repair ignores a wounded replica's objects with times up to `swept`, unless the receiving replica is
 //!    wounded too and knows no intact one.
 //!
-//! The simulator's checker `deleted` checks the result of all five: no read returns a version whose tombstone is behind
-//! the horizon, and all tombstones are eventually purged. The planted bugs `HintsHoldUpNoSweep`, `GoneAtFirstSweep` and
-//! `DoubtIgnored` break 1, 4 and 5.
+//! `Topology::amended` asserts the epoch of 1, and `Sweeps::with` asserts 2. `Put::make` and a register's `write`
+//! assert 3. Repair's `on_objects` asserts its part of 5.
+//!
+//! The rest spans nodes, so the simulator checks the result. Its checker `deleted` verifies that no read returns a
+//! version whose tombstone is behind the horizon, and that all tombstones are eventually purged. A violation can also
+//! lose a write. The checker `acknowledged` detects that for the planted bug `GoneAtFirstSweep` (4). The expected
+//! replies of scenarios detect `HintsHoldUpNoSweep` (1) and `DoubtIgnored` (5).
 
 use crate::causality::Hlc;
 use crate::encoding::fields;
@@ -68,6 +71,18 @@ impl Sweeps {
     #[must_use]
     pub fn with(self, epoch: u64, time: Hlc) -> Sweeps {
         let time = time.max(self.latest.time);
-        Sweeps { latest: Sweep { epoch, time }, swept: self.latest, horizon: self.swept }
+        let next = Sweeps { latest: Sweep { epoch, time }, swept: self.latest, horizon: self.swept };
+        // `self` may come from a peer or a disk, so its order is a condition.
+        debug_assert!(
+            !self.times().is_sorted()
+                || next.times().is_sorted() && self.times().into_iter().zip(next.times()).all(|(old, new)| old <= new),
+            "invariant 2: the times of {next:?} are out of order, or earlier than those of {self:?}"
+        );
+        next
+    }
+
+    /// The times of the three sweeps, oldest first.
+    fn times(self) -> [Hlc; 3] {
+        [self.horizon.time, self.swept.time, self.latest.time]
     }
 }

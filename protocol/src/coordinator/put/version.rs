@@ -8,6 +8,7 @@ use crate::coordinator::plan::Plan;
 use crate::event::LoadResult;
 use crate::limits::SIBLINGS_WARN;
 use crate::object::{EncodedObject, SiblingKind};
+use crate::planted::is_any_planted;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 
@@ -48,6 +49,10 @@ impl Put {
         }
         match cx.state.clock.next_dot(cx.now) {
             Ok(dot) => {
+                debug_assert!(
+                    cx.state.view.sweeps.latest.time < dot.hlc || is_any_planted(),
+                    "invariant 3 of sweeps: {dot:?} is not later than the latest sweep"
+                );
                 let kind = match (value.as_deref(), self.plan.expiry(cx.now)) {
                     (Some(value), Some(expiry)) => SiblingKind::Expiring(value, expiry),
                     (Some(value), None) => SiblingKind::Value(value),

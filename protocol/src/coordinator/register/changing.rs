@@ -137,6 +137,10 @@ pub(super) fn write(
         record.accepted < ballot && !cx.state.registers.has_lead(&register.key) || is_any_planted(),
         "invariant 1: {ballot:?} can propose a second record"
     );
+    debug_assert!(
+        cx.state.view.sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
+        "invariant 3 of sweeps: {ballot:?} is not later than the latest sweep"
+    );
     gather(&mut register, operations, cx);
     record.expire(cx.now.wall);
     register.apply(ballot, &mut record, older, cx);

@@ -11,7 +11,7 @@ use crate::effect::Effect;
 use crate::limits::{INGEST_COST_BYTES, MERGE_COST_BYTES};
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::repair::messages::SourceState;
 use crate::repair::store_scan::{self, ScanRequester, Task};
 use crate::repair::tree_node::TreeNode;
@@ -53,6 +53,13 @@ pub(crate) fn on_objects(
     if !pull.takes_old(cx) {
         objects.retain(|keyed| until < keyed.object.touched());
     }
+    debug_assert!(
+        pull.source_state.is_some_and(|first| first.is_whole)
+            || cx.state.repair.wounds.touch(group.vnode)
+            || objects.iter().all(|keyed| cx.state.view.sweeps.swept.time < keyed.object.touched())
+            || is_any_planted(),
+        "invariant 5 of sweeps: an intact replica takes an old object from a wounded one"
+    );
     if let Some(upto) = pull.covered_upto(source_state).filter(|_| lsns.len() == objects.len()) {
         pull.covered = lsns.into_iter().map(|lsn| lsn <= upto).collect();
     }
