@@ -27,6 +27,8 @@
 //!    applies the clock and the horizon of tombstone expiry (checkers `expiry` and `deleted`).
 //! 6. A get reads a register here only if it accepts any copy. All other gets of registers stay linearizable (checkers
 //!    `versions` and `linearizable`).
+//!
+//! The comparison with a `Plan` also asserts 4 and 6 for gets. The driver's `present_copy` asserts 3 and 5.
 
 use super::plan::{Access, Plan, deadline, level, wants_majority};
 use crate::access::{Action, Principal};
@@ -79,14 +81,21 @@ impl ShardCore {
         }
         let (epoch, coordinator) = (state.view.epoch, state.view.me);
         let receipt = Receipt { epoch, coordinator, replicas, required: 1, answered: 1, strict: true };
-        debug_assert_eq!(Some(receipt), self.receipt_as_planned(now, key, options));
+        debug_assert_eq!(
+            Some(receipt),
+            self.receipt_as_planned(now, key, options),
+            "invariants 1, 2, 4 and 6: the ordinary path does not answer this get from the local copy alone"
+        );
         Some(receipt)
     }
 
     /// Computes the receipt (the quorum details of the reply) that the get would have on the ordinary path. Debug
-    /// builds use it to check the fast path.
+    /// builds use it to check the fast path. Returns `None` if the local copy alone does not answer the get.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
         let mut plan = Plan::new(key, Access::Read, options, now.instant, self.state(), now).ok()?;
+        if plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy {
+            return None;
+        }
         plan.quorum.record_answer(plan.me?.into());
         plan.quorum.is_reached().then(|| plan.receipt())
     }

@@ -8,6 +8,7 @@ use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::planted::is_any_planted;
 use rondo_protocol::ring::{KeyRef, ObjectKey, Token};
 use rondo_protocol::ticket::Lsn;
 use rondo_protocol::view::ClusterView;
@@ -149,11 +150,23 @@ fn present_copy<'a>(
     core: &ShardCore,
     key: KeyRef<'_>,
 ) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
+    let committed = store.committed_lsn();
     let MemoryHit { found, kept } = store.present(key.token().0, key.routed())?;
     match found {
         ReadResult::Object { object, lsn, is_doubtful: false } => {
             let object = EncodedObject::from_checked(object);
-            core.is_served_as_stored(&object, Lsn(lsn.0)).then_some((Some(object), kept))
+            if !core.is_served_as_stored(&object, Lsn(lsn.0)) {
+                return None;
+            }
+            debug_assert!(
+                lsn <= committed || is_any_planted(),
+                "invariant 3 of the fast read: {lsn} is served, but the log is synced only up to {committed}"
+            );
+            debug_assert!(
+                object.purge_at().is_none() && object.expires_at().is_none(),
+                "invariant 5 of the fast read: a deleted or expiring object is served as stored"
+            );
+            Some((Some(object), kept))
         }
         ReadResult::Absent { is_doubtful: false } => Some((None, None)),
         ReadResult::Object { .. } | ReadResult::Absent { .. } | ReadResult::Lost | ReadResult::Unreadable => None,
