@@ -92,6 +92,10 @@ impl Shard {
             return None;
         }
         let batch = self.log.held.take().or_else(|| self.store.take_batch())?;
+        debug_assert!(
+            batch.first_lsn() <= self.store.committed_lsn().next(),
+            "invariant 3 of the turn: a batch begins before the previous one is durable"
+        );
         self.disk.began(since_start(now));
         let attempt = if self.disk.uses_reserve() { Attempt::CommitFromReserve } else { Attempt::Commit };
         Some(LogTask::Write { batch, attempt })
@@ -190,6 +194,7 @@ impl Shard {
 
     /// Handles the result of a log task. Call [`Shard::end_turn`] after it.
     pub fn log_done(&mut self, now: Now, done: LogDone, out: &mut Outputs) {
+        debug_assert!(self.log.is_busy, "invariant 3 of the turn: a log task ends, but none is in progress");
         self.log.is_busy = false;
         match done {
             LogDone::Written { upto, bytes, attempt } => {

@@ -19,11 +19,11 @@
 //!    appears meanwhile.
 //! 2. Records reach the store in the order of their sequence numbers, without gaps. `ShardStore::append` asserts this.
 //! 3. The log has at most one task in progress (`begin_log_task`). Records that arrive meanwhile form the next batch.
-//!    No assertion checks this.
-//! 4. The core receives `Event::Durable` only for synced records. `Durability::advance` asserts that they were
-//!    appended. The simulator's checkers `acknowledged` and `shown` detect a reply that precedes its sync.
+//!    `next_write` and `log_done` assert this.
+//! 4. The core receives `Event::Durable` only for synced records. `send_to_core` asserts that the log has reported
+//!    them. The simulator's checkers `acknowledged` and `shown` detect a reply that precedes its sync.
 //! 5. After the log is sealed, the core receives only requests, and refuses them. A later write would be lost, and the
-//!    next start could assign its dot to another version (checker `dots`).
+//!    next start could assign its dot to another version (checker `dots`). `append` asserts that no record follows.
 //! 6. The requests in flight are within their bound after each turn. An idle shard has no request left, and no record
 //!    that is not durable (checker `limits`).
 
@@ -240,6 +240,10 @@ impl Shard {
     /// are dropped. Otherwise a late write would be lost, and after a restart its unique version ID (dot) could be
     /// assigned to another version.
     fn send_to_core(&mut self, now: Now, event: Event) {
+        debug_assert!(
+            !matches!(&event, Event::Durable { upto } if self.store.committed_lsn().0 < upto.0),
+            "invariant 4: the core receives `Durable` for a record that the log has not synced"
+        );
         if !self.log.is_sealing || matches!(event, Event::Request { .. }) {
             self.core.handle(now, event, &mut self.effects);
         }
@@ -459,6 +463,7 @@ impl Shard {
     }
 
     fn append(&mut self, lsn: Lsn, record: Record) {
+        debug_assert!(!self.log.is_sealing, "invariant 5: the core appends a record after the log is sealed");
         let lsn = rondo_storage::Lsn(lsn.0);
         match &record {
             Record::Object { key, object } => {
