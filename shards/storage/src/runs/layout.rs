@@ -29,8 +29,9 @@
 //! 4. The token ranges in which a run is live only shrink. So holes can safely be punched over the records of other
 //!    tokens.
 //!
-//! `Layout::of` implements 1, and 4 follows from it. `StoreState::place` asserts that a merge takes whole runs (2). The
-//! simulator's checker `runs` verifies that a piece changes no object (1, 4) and leaves no gap (3).
+//! `Layout::of` implements 1, and 4 follows from it. `StoreState::place` asserts that a merge takes whole runs (2).
+//! `RunSet::with_run` asserts 1, 3 and 4 for each new run. The simulator's checker `runs` verifies that a piece changes
+//! no object (1, 4) and leaves no gap (3).
 
 use super::name::{Area, RunName, Tokens};
 

@@ -50,6 +50,15 @@ impl<D: RunDisk> Part<D> {
         next.is_some_and(|live| live.from <= tokens.to)
     }
 
+    /// The token ranges in which the run must stay live when a newer run covers `area`.
+    fn live_after(&self, area: Area) -> Vec<Tokens> {
+        let own = self.run.name.area;
+        if own.first < area.first || area.last < own.last {
+            return self.live.clone();
+        }
+        self.live.iter().flat_map(|live| live.without(&[area.tokens])).collect()
+    }
+
     /// The run as a merge input, restricted to its live tokens within `ranges`, which must be sorted.
     pub(super) fn source(&self, ranges: &[Tokens]) -> Source<D> {
         let within = |range: &Tokens| self.live.iter().filter_map(|live| live.and(*range)).collect::<Vec<_>>();
@@ -113,9 +122,39 @@ impl<D: RunDisk> RunSet<D> {
 
     /// Returns a copy of the set with `run` added. `changes_keys` is true if the new run changes the results of gets.
     pub(super) fn with_run(&self, run: Arc<Run<D>>, index: RunIndex, changes_keys: bool) -> RunSet<D> {
+        let name = run.name;
         let runs = self.parts.iter().map(|part| (part.run.clone(), part.index.clone())).chain([(run, index)]);
         let generation = self.view.generation() + u64::from(changes_keys);
-        RunSet::new(runs.collect(), self.lost.clone(), generation, self.view.was_read().clone())
+        let next = RunSet::new(runs.collect(), self.lost.clone(), generation, self.view.was_read().clone());
+        debug_assert!(
+            self.parts.iter().all(|part| {
+                next.live_tokens(part.run.name).iter().all(|tokens| tokens.without(&part.live).is_empty())
+            }),
+            "invariant 4 of the layout: {name} makes a replaced range of a run live again"
+        );
+        debug_assert!(
+            next.live_tokens(name) == [name.area.tokens].as_slice()
+                && self
+                    .parts
+                    .iter()
+                    .all(|part| next.live_tokens(part.run.name) == part.live_after(name.area).as_slice()),
+            "invariant 1 of the layout: {name} does not replace exactly the runs whose positions it has"
+        );
+        // A set that has lost a file has gaps already.
+        debug_assert!(
+            next.gaps().is_empty() || !self.gaps().is_empty(),
+            "invariant 3 of the layout: {name} leaves a position without a run"
+        );
+        next
+    }
+
+    /// The token ranges in which the run `name` is live; empty if it is not in the set.
+    fn live_tokens(&self, name: RunName) -> &[Tokens] {
+        let order = |name: RunName| (name.area.last, name.number);
+        match self.parts.binary_search_by_key(&order(name), |part| order(part.run.name)) {
+            Ok(index) => &self.parts[index].live,
+            Err(_) => &[],
+        }
     }
 
     /// Returns a copy of the set with new in-memory indexes for the runs in `changed`, identified by run number.

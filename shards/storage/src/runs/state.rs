@@ -189,7 +189,7 @@ impl<D: RunDisk> StoreState<D> {
             run_set
                 .within(area)
                 .all(|part| area.first <= part.run.name.area.first && part.run.name.area.last <= area.last),
-            "a run replaces whole runs of each column"
+            "invariant 2 of the layout: a run replaces whole runs of each column"
         );
         // If the next steps fail, a file with this number may exist, so the number must not be reused.
         *number += 1;
