@@ -46,7 +46,9 @@ fn ask_key(own: &NodeTls, Member { name, peer_addr, .. }: &Member) -> Result<Nod
     let mut stream = StreamOwned::new(connection, connect(peer_addr).map_err(silent)?);
     match stream.conn.complete_io(&mut stream.sock) {
         Ok(_) => peer_key(&stream.conn).ok_or_else(|| format!("{name} presented no TLS key")),
-        Err(error) if speaks_no_tls(&error) => Err(format!("{name} does not support TLS: upgrade it first")),
+        Err(error) if speaks_no_tls(&error) => {
+            Err(format!("{name} does not support TLS: upgrade it first; if it is only starting, try again"))
+        }
         Err(error) => Err(silent(error)),
     }
 }

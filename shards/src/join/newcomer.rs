@@ -28,6 +28,13 @@ pub(super) enum JoinAnswer {
     Failed(io::Error),
 }
 
+/// The result of a join request over TLS.
+enum TlsAttempt {
+    Answered(Box<JoinAnswer>),
+    /// The other node closed the connection during the handshake, or answered in plaintext.
+    NoHandshake(io::Error),
+}
+
 /// A node that waits for admission.
 pub(super) struct Newcomer<'a> {
     /// The peer addresses of the seed nodes to ask.
@@ -118,30 +125,43 @@ impl Newcomer<'_> {
     /// Sends the join request over TLS, which reveals the other node's key. Falls back to plaintext for versions
     /// without TLS, which close the connection or answer in plaintext.
     fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
+        let error = match self.try_tls(address, attempt)? {
+            TlsAttempt::Answered(answer) => return Ok(*answer),
+            TlsAttempt::NoHandshake(error) => error,
+        };
+        if self.proof.is_needed() {
+            // Only a plaintext answer proves that the peer lacks TLS. A closed connection may just mean that it is
+            // starting or stopping.
+            let is_answer = error.kind() == io::ErrorKind::InvalidData;
+            return if is_answer { Ok(lacks_cluster_key("it does not support TLS: upgrade it")) } else { Err(error) };
+        }
+        let mut stream = connect(address)?;
+        send(&mut stream, &[], &self.request)?;
+        let plain = answer_of(read_frame(&mut stream)?)?;
+        if matches!(plain, JoinAnswer::Admitted(_)) {
+            return Ok(plain);
+        }
+        // A node with TLS also closes connections while it starts. Once it runs, it rejects a plaintext request for
+        // good. So the plaintext answer counts only if TLS fails again.
+        Ok(match self.try_tls(address, attempt)? {
+            TlsAttempt::Answered(answer) => *answer,
+            TlsAttempt::NoHandshake(_) => plain,
+        })
+    }
+
+    fn try_tls(&self, address: &str, attempt: usize) -> io::Result<TlsAttempt> {
         let connection = self.tls.connect(None).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, connect(address)?);
         let shaken = stream.conn.complete_io(&mut stream.sock).map(drop);
         match shaken.and_then(|()| self.ask_over_tls(&mut stream, attempt)) {
-            Ok(JoinAnswer::Waits(mut other)) => {
-                other.member.key = peer_key(&stream.conn);
-                Ok(JoinAnswer::Waits(other))
-            }
-            Err(error) if speaks_no_tls(&error) && stream.conn.is_handshaking() => {
-                if self.proof.is_needed() {
-                    // Only a plaintext answer proves that the peer lacks TLS. A closed connection may just mean that it
-                    // is starting or stopping.
-                    let is_answer = error.kind() == io::ErrorKind::InvalidData;
-                    return if is_answer {
-                        Ok(lacks_cluster_key("it does not support TLS: upgrade it"))
-                    } else {
-                        Err(error)
-                    };
+            Ok(mut answer) => {
+                if let JoinAnswer::Waits(other) = &mut answer {
+                    other.member.key = peer_key(&stream.conn);
                 }
-                let mut stream = connect(address)?;
-                send(&mut stream, &[], &self.request)?;
-                answer_of(read_frame(&mut stream)?)
+                Ok(TlsAttempt::Answered(Box::new(answer)))
             }
-            answer => answer,
+            Err(error) if speaks_no_tls(&error) && stream.conn.is_handshaking() => Ok(TlsAttempt::NoHandshake(error)),
+            Err(error) => Err(error),
         }
     }
 
@@ -229,4 +249,63 @@ fn next_message(stream: &mut impl Read, received: &mut BytesMut) -> io::Result<P
 
 fn malformed(what: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{what}; check that this is the node's peer address"))
+}
+
+#[cfg(test)]
+mod tests {
+    use rondo_protocol::topology::Member;
+    use rondo_storage::Keyring;
+
+    use super::*;
+
+    /// The seed node's handling of one connection.
+    #[derive(Clone, Copy)]
+    enum Seed {
+        Closes,
+        RejectsPlaintext,
+        Answers,
+    }
+
+    /// Asks a seed node that handles its connections in this order.
+    fn ask(script: &[Seed]) -> JoinAnswer {
+        let (data, proof) = (tempfile::tempdir().expect("a directory"), ClusterProof::new(None));
+        let tls = NodeTls::open(data.path(), &Keyring::PLAIN).expect("a key");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let peer_addr = listener.local_addr().expect("it is bound").to_string();
+        let (name, rack) = ("n1".to_owned(), "r1".to_owned());
+        let member = Member { name, disk: 1, rack, peer_addr: peer_addr.clone(), weight: 1, since: 0, key: None };
+        let request = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 0, former: 0, member };
+        let node = Newcomer { join: &[], tls: &tls, proof: &proof, request };
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                for (step, mut stream) in script.iter().zip(listener.incoming().map_while(Result::ok)) {
+                    match step {
+                        Seed::Closes => drop(stream),
+                        Seed::RejectsPlaintext => {
+                            read_frame(&mut stream).expect("a request");
+                            let mut reply = Vec::new();
+                            PeerReject { reason: RejectReason::Version, message: "no".to_owned() }.encode(&mut reply);
+                            stream.write_all(&reply).expect("the newcomer listens");
+                        }
+                        Seed::Answers => node.answer(stream).expect("the newcomer speaks TLS"),
+                    }
+                }
+            });
+            let answer = node.ask(&peer_addr);
+            rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).expect("it listens");
+            answer.expect("an answer")
+        })
+    }
+
+    #[test]
+    fn a_seed_that_closes_a_connection_while_it_starts_is_asked_over_tls_again() {
+        let answer = ask(&[Seed::Closes, Seed::RejectsPlaintext, Seed::Answers]);
+        assert!(matches!(answer, JoinAnswer::Waits(other) if other.member.key.is_some()));
+    }
+
+    #[test]
+    fn the_plaintext_answer_of_a_seed_without_tls_counts() {
+        let answer = ask(&[Seed::Closes, Seed::RejectsPlaintext, Seed::Closes]);
+        assert!(matches!(answer, JoinAnswer::Rejected(PeerReject { reason: RejectReason::Version, .. })));
+    }
 }
