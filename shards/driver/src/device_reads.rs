@@ -12,10 +12,10 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::Bytes;
-use rondo_protocol::now::Now;
+use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
-use rondo_storage::{ColdGet, ColdRead, ColdStep};
+use rondo_storage::{ColdGet, ColdRead, ColdStep, DiskCondition};
 
 use crate::limits::{DEVICE_READS_MAX, DEVICE_READS_QUEUED};
 use crate::output::{Output, Outputs};
@@ -36,6 +36,8 @@ pub(crate) struct DeviceReads {
     /// The gets that wait for a device read, indexed by read id.
     slots: Vec<Option<ColdGet>>,
     free: Vec<usize>,
+    /// When the device last completed a read, or received one while it was idle.
+    progress_at: Instant,
 }
 
 impl DeviceReads {
@@ -46,8 +48,18 @@ impl DeviceReads {
         self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
     }
 
+    /// Since when reads have been in progress without any of them completing. A busy device that still answers is not
+    /// stalled, however long its queue is.
+    pub(crate) fn unanswered_since(&self) -> Option<Instant> {
+        (0 < self.in_progress()).then_some(self.progress_at)
+    }
+
+    fn in_progress(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+
     fn has_slot(&self) -> bool {
-        self.slots.len() - self.free.len() < DEVICE_READS_MAX
+        self.in_progress() < DEVICE_READS_MAX
     }
 }
 
@@ -73,6 +85,11 @@ impl Shard {
     pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
         let mut get = self.device_reads.slots[id.0].take().expect("each read ends once");
         self.device_reads.free.push(id.0);
+        self.device_reads.progress_at = now.instant;
+        if self.disk.condition() == DiskCondition::Stalled {
+            // Writes that have waited for this read must not be refused.
+            self.look_at_disk(now, out);
+        }
         let step = self.store.continue_get(&mut get, pages);
         self.follow(now, get, step, out);
     }
@@ -80,6 +97,9 @@ impl Shard {
     fn follow(&mut self, now: Now, get: ColdGet, step: ColdStep, out: &mut Outputs) {
         match step {
             ColdStep::Read(pages) => {
+                if self.device_reads.in_progress() == 0 {
+                    self.device_reads.progress_at = now.instant;
+                }
                 let DeviceReads { slots, free, .. } = &mut self.device_reads;
                 let slot = free.pop().unwrap_or_else(|| {
                     slots.push(None);

@@ -32,6 +32,7 @@ impl Shard {
     /// Reassesses the disk's condition. Notifies the protocol core if this changes which kinds of writes are accepted.
     pub(crate) fn look_at_disk(&mut self, now: Now, out: &mut Outputs) {
         let before = self.disk.condition();
+        self.disk.reading(self.device_reads.unanswered_since().map(|since| since - Instant::default()));
         let takes = self.disk.look(since_start(now), self.room);
         if self.disk.condition() != before {
             self.counters.disk_changes += 1;

@@ -1,12 +1,12 @@
 //! Tracks the health of a shard's disk: which writes it accepts, why it refuses others, and when to retry.
 //!
-//! The disk's condition is derived from the free space, the duration of the write in progress, and the error of the
-//! last write. It determines which writes the shard accepts.
+//! The disk's condition is derived from the free space, the duration of the operations in progress, and the error of
+//! the last write. It determines which writes the shard accepts.
 //!
 //! ```text
 //! writable ──low space, ENOSPC──► full ──enough space, reserve refilled──► writable
 //!    │ ╲──an error──► failing ──the retried batch succeeds──► writable
-//!    ╰──a write or sync hangs──► stalled ──it completes──► the previous condition
+//!    ╰──a read, write or sync hangs──► stalled ──it completes──► the previous condition
 //! ```
 //! This module is pure: time and free space are arguments. The shard performs the retries and notifies the core.
 
@@ -123,6 +123,8 @@ pub struct DiskHealth {
     busy_since: Option<Moment>,
     /// When the disk liveness probe in progress, if any, began.
     probed_since: Option<Moment>,
+    /// Since when reads have been in progress without any of them completing.
+    read_since: Option<Moment>,
     /// The earliest time to refill the log's reserved disk space. The delay grows while each refill is followed by
     /// another failure, as on a disk that reports free space but has none.
     refill_at: Moment,
@@ -170,9 +172,15 @@ impl DiskHealth {
         self.probed_since = since;
     }
 
+    /// Sets since when no read in progress has completed. A write that needs the stored object waits for its read, so
+    /// a hung disk may never receive a write.
+    pub fn reading(&mut self, since: Option<Moment>) {
+        self.read_since = since;
+    }
+
     /// The start time of the oldest operation in progress.
     fn waiting_since(&self) -> Option<Moment> {
-        self.busy_since.into_iter().chain(self.probed_since).min()
+        [self.busy_since, self.probed_since, self.read_since].into_iter().flatten().min()
     }
 
     /// Records a successful write. If the write may have used the log's reserved space, that space is marked as needing
@@ -309,7 +317,7 @@ impl DiskHealth {
     pub fn report(&self) -> DiskReport {
         let reason = match self.condition {
             DiskCondition::Writable => None,
-            DiskCondition::Stalled => Some("a write or sync has not completed".to_owned()),
+            DiskCondition::Stalled => Some("a read, write or sync has not completed".to_owned()),
             DiskCondition::Full | DiskCondition::Failing => {
                 let refusal = self.refusal.as_ref().map(|(_, reason)| reason.clone());
                 let owed = || "the log's reserved disk space must be allocated again".to_owned();

@@ -97,8 +97,8 @@ pub const RELIEF_FREE_BYTES: u64 = 4 << 20;
 pub const RESERVE_KEPT_PART: u64 = 16;
 /// Bytes that a checkpoint on a full disk needs in addition to its own size: for summary, index and manifest.
 pub const CHECKPOINT_ROOM_BYTES: u64 = 1 << 20;
-/// A shard counts as stalled if a write or sync has not completed after this time, which is many times the latency of a
-/// busy disk.
+/// A shard counts as stalled if a read, write or sync has not completed after this time, which is many times the
+/// latency of a busy disk.
 pub const DISK_STALLED_AFTER: Duration = Duration::from_secs(1);
 /// Initial delay before a failed checkpoint is retried; it doubles with each further failure.
 pub const CHECKPOINT_AGAIN_MIN: Duration = Duration::from_millis(200);
