@@ -48,6 +48,7 @@ impl Field for Ticket {
 newtypes!(Lsn);
 
 impl Lsn {
+    /// The LSN of the following record.
     pub fn next(self) -> Lsn {
         Lsn(self.0 + 1)
     }
@@ -55,6 +56,6 @@ impl Lsn {
 
 impl fmt::Display for Lsn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
+        write!(f, "lsn {}", self.0)
     }
 }

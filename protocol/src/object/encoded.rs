@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use core::ops::Range;
 
 use super::decode;
-use super::layout::{Counts, Draft, HEADER_BYTES, Siblings};
+use super::layout::{Counts, Draft, HEADER_BYTES, Siblings, VERSION};
 use super::{Sibling, SiblingKind};
 use crate::causality::encoded_vector::{ENTRY_BYTES, EncodedVector};
 use crate::causality::{Dot, Hlc, VersionVector, context};
@@ -19,7 +19,8 @@ use crate::register::record::{self, RegisterRecord};
 /// the object has a value that never expires. The actual purge happens later, once the cluster has verified that no
 /// node holds anything older than that time.
 pub fn purge_at(object: &[u8]) -> Option<Hlc> {
-    let is_whole = HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
+    let is_object = matches!(object, [VERSION | record::LAYOUT, 0, ..]);
+    let is_whole = is_object && HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
     let is_for_ever = |sibling: Sibling<'_>| sibling.kind.value().is_some() && sibling.kind.expires_at().is_none();
     if !is_whole || siblings_of(object).any(is_for_ever) {
         return None;

@@ -8,7 +8,7 @@ use rondo_protocol::event::LoadResult;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::ticket::{Lsn, Ticket};
+use rondo_protocol::ticket::Ticket;
 use rondo_storage::limits::COLD_READS_MAX;
 use rondo_storage::{ColdFound, ColdRead, ReadResult, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
 
@@ -150,7 +150,7 @@ impl Shard {
                 self.unreadable()
             }
             ReadResult::Object { object, lsn, .. } => {
-                LoadResult::Object { object: EncodedObject::from_checked(object), lsn: Lsn(lsn.0) }
+                LoadResult::Object { object: EncodedObject::from_checked(object), lsn }
             }
             ReadResult::Absent { .. } => LoadResult::Nothing,
             ReadResult::Lost => {

@@ -61,4 +61,3 @@ pub use receive_buffer::ReceiveBuffer;
 pub use redis_cluster::{RedisReach, host_and_port};
 pub use send_delay::SendDelay;
 pub use shard::{Counters, Phase, Shard, ShardParts};
-pub use sweeps::teach_storage;

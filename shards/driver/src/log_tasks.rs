@@ -15,7 +15,6 @@ use core::time::Duration;
 
 use rondo_protocol::Event;
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::ticket::Lsn;
 use rondo_storage::{Attempt, Batch, DiskCondition, StoreJob, StoreRequest, WriteFailure};
 
 use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
@@ -204,7 +203,7 @@ impl Shard {
                 self.counters.wal_syncs += 1;
                 self.counters.wal_bytes += bytes as u64;
                 self.store.committed(upto);
-                self.handle(now, Event::Durable { upto: Lsn(upto.0) }, out);
+                self.handle(now, Event::Durable { upto }, out);
             }
             LogDone::Refused(WriteFailure { batch, error }, attempt) => {
                 self.log.held = Some(batch);

@@ -10,7 +10,6 @@ use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::planted::is_any_planted;
 use rondo_protocol::ring::{KeyRef, ObjectKey, Token};
-use rondo_protocol::ticket::Lsn;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::{FetchAnswer, Stamp};
 use rondo_protocol::wire::reply::DataReply;
@@ -155,7 +154,7 @@ fn present_copy<'a>(
     match found {
         ReadResult::Object { object, lsn, is_doubtful: false } => {
             let object = EncodedObject::from_checked(object);
-            if !core.is_served_as_stored(&object, Lsn(lsn.0)) {
+            if !core.is_served_as_stored(&object, lsn) {
                 return None;
             }
             debug_assert!(

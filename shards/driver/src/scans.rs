@@ -7,7 +7,7 @@ use rondo_protocol::event::{ScannedObject, ScannedPage};
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
-use rondo_protocol::ticket::{self, Ticket};
+use rondo_protocol::ticket::Ticket;
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
 use rondo_storage::{Lsn, Scan, ScanEntry, Scanned};
 
@@ -57,11 +57,5 @@ fn page_of(scanned: Scanned) -> Event {
 fn object_of(entry: ScanEntry) -> Option<ScannedObject> {
     let key = ObjectKey::from_routed(entry.routed)?;
     let object = entry.object.map(EncodedObject::decode).transpose().ok()?;
-    Some(ScannedObject {
-        key,
-        digest: entry.digest?,
-        purge_at: Hlc(entry.purge_at),
-        lsn: ticket::Lsn(entry.lsn.0),
-        object,
-    })
+    Some(ScannedObject { key, digest: entry.digest?, purge_at: Hlc(entry.purge_at), lsn: entry.lsn, object })
 }

@@ -172,7 +172,7 @@ impl Shard {
             shards: introduction.shards,
             actor,
             hlc_bound: Hlc(store.hlc_bound()),
-            recovered: Lsn(store.last_lsn().0),
+            recovered: store.last_lsn(),
             salt: recovered.position.salt,
             wounded: ranges_of(store.wounds().iter().filter(|wound| wound.cause != WoundCause::Promises)),
             non_voting: ranges_of(store.wounds().iter().filter(|wound| wound.cause == WoundCause::Promises)),
@@ -241,7 +241,7 @@ impl Shard {
     /// assigned to another version.
     fn send_to_core(&mut self, now: Now, event: Event) {
         debug_assert!(
-            !matches!(&event, Event::Durable { upto } if self.store.committed_lsn().0 < upto.0),
+            !matches!(&event, Event::Durable { upto } if self.store.committed_lsn() < *upto),
             "invariant 4: the core receives `Durable` for a record that the log has not synced"
         );
         if !self.log.is_sealing || matches!(event, Event::Request { .. }) {
@@ -406,11 +406,11 @@ impl Shard {
             Effect::Load { ticket, key } => self.load(ticket, &key),
             Effect::Scan { ticket, ranges, whole, keyspace } => self.scan(ticket, &ranges, whole, None, keyspace),
             Effect::ScanSince { ticket, ranges, whole, since } => {
-                self.scan(ticket, &ranges, whole, Some(rondo_storage::Lsn(since.0)), None);
+                self.scan(ticket, &ranges, whole, Some(since), None);
             }
             Effect::Ingest { objects } => self.ingest(objects),
             Effect::Import { chunks } => self.import(now, chunks),
-            Effect::DropRanges { ranges, upto } => self.drop_ranges(ranges, rondo_storage::Lsn(upto.0)),
+            Effect::DropRanges { ranges, upto } => self.drop_ranges(ranges, upto),
             Effect::Export { ticket, tokens, keyspaces, bytes_max } => {
                 self.export(ticket, *tokens, &keyspaces, bytes_max)
             }
@@ -453,7 +453,7 @@ impl Shard {
                 self.unreadable()
             }
             Some(ReadResult::Object { object, lsn, .. }) => {
-                LoadResult::Object { object: EncodedObject::from_checked(object), lsn: Lsn(lsn.0) }
+                LoadResult::Object { object: EncodedObject::from_checked(object), lsn }
             }
             Some(ReadResult::Absent { .. }) => LoadResult::Nothing,
             Some(ReadResult::Lost | ReadResult::Unreadable) => self.unreadable(),
@@ -464,7 +464,6 @@ impl Shard {
 
     fn append(&mut self, lsn: Lsn, record: Record) {
         debug_assert!(!self.log.is_sealing, "invariant 5: the core appends a record after the log is sealed");
-        let lsn = rondo_storage::Lsn(lsn.0);
         match &record {
             Record::Object { key, object } => {
                 self.appends.iter_mut().for_each(|appends| appends.push((key.clone(), object.clone())));

@@ -5,18 +5,11 @@ use core::time::Duration;
 use rondo_protocol::cluster::gossip::{MemberView, Standing};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::Now;
-use rondo_protocol::object;
 use rondo_protocol::topology::{Member, Sweeps};
-use rondo_storage::{StoreJob, Wound, set_purge_rule};
+use rondo_storage::{StoreJob, Wound};
 
 use crate::output::Outputs;
 use crate::shard::Shard;
-
-/// Tells the storage crate how to decide when an object may be purged. That crate cannot decide this itself, because it
-/// treats objects as opaque bytes. Must be called before the first shard is opened.
-pub fn teach_storage() {
-    set_purge_rule(|object| object::purge_at(object).unwrap_or_default().0);
-}
 
 impl Shard {
     /// Returns the members that block a due tombstone sweep, each with the time since the sweep became due. A member

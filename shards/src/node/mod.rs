@@ -131,7 +131,6 @@ impl Node {
         on_step: OnStep<'_>,
         orders: &flume::Receiver<FoundingOrder>,
     ) -> Result<Node, StartError> {
-        rondo_driver::teach_storage();
         local_node::check(&config)?;
         preflight(&config)?;
         let StartTopology { durable_state, is_founding, order, tls } = topology::find(&mut config, on_step, orders)?;

@@ -8,8 +8,9 @@
 //! freeze ─► StoreThread: SortedStore::checkpoint ─► Manifest ─► old segments are deleted ─► checkpointed
 //! ```
 //!
-//! This crate depends on neither the runtime nor the protocol: a key is a token and routed bytes, and an object is
-//! bytes. Disk access goes through the [`Disk`] trait (except in the catalogue's engine).
+//! This crate does not depend on the runtime. A key is a token and routed bytes, and an object is bytes. From the
+//! protocol it takes only [`Lsn`] and the purge time of an object. Disk access goes through the [`Disk`] trait (except
+//! in the catalogue's engine).
 
 #[cfg(test)]
 #[macro_use]
@@ -72,7 +73,6 @@ pub use node_dir::{
     unencrypted_bytes, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
-pub use purge::set_purge_rule;
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};

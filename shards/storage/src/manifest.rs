@@ -9,7 +9,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::mirrored_file::{Choice, MirroredFile};
 use crate::planted::{Planted, is_planted};
-use crate::record::Lsn;
+use crate::record::{Lsn, LsnNumber};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("manifest", 5), growth_bytes: None };
@@ -21,16 +21,19 @@ const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and report
 pub struct Manifest {
     pub shard: u16,
     /// The LSN up to which the sorted store durably holds all records.
+    #[serde(with = "LsnNumber")]
     pub upto: Lsn,
     /// An upper bound on the timestamps that the hybrid logical clock has issued: the largest such bound in the log
     /// records up to LSN `upto`.
     pub hlc_bound: u64,
     /// The first LSN of the oldest log segment that must exist. `Lsn(0)` means that no segment is required.
+    #[serde(with = "LsnNumber")]
     pub first_segment: Lsn,
     /// A random ID of the shard's log history. It is chosen when the shard's directory is created, and again whenever
     /// records are lost. Two LSNs are comparable only if they were issued under the same ID.
     pub lineage: u64,
     /// A lower bound for the log's last durable LSN; a log that ends earlier has lost its tail.
+    #[serde(with = "LsnNumber")]
     pub end: Lsn,
     /// True if the shard stopped cleanly. In that case `end` is the LSN of the log's last record, unless a later log
     /// segment exists.

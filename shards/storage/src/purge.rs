@@ -1,21 +1,12 @@
 //! Purge times, which determine when an object can be removed from the store.
 //!
-//! This crate treats objects as opaque bytes. The crate that can decode them installs a function that returns an
-//! object's purge time ([`set_purge_rule`]). Once a store's purge *horizon* has reached that time, the object is
-//! obsolete and compaction drops it.
+//! Once a store's purge *horizon* has reached an object's purge time, the object is obsolete and compaction drops it.
+//! The summary of a run stores that time under a checksum, so every program that writes or rebuilds a summary must
+//! compute the same one.
 
-use std::sync::OnceLock;
-
-static KNOWN: OnceLock<fn(&[u8]) -> u64> = OnceLock::new();
-
-/// Installs the function that returns an object's purge time, where 0 means never. Only the first call in a process has
-/// an effect, and nothing is purged before it.
-pub fn set_purge_rule(purge_at: fn(&[u8]) -> u64) {
-    KNOWN.get_or_init(|| purge_at);
-}
-
+/// The purge time of an encoded object; 0 means never.
 pub(crate) fn purge_at(object: &[u8]) -> u64 {
-    KNOWN.get().map_or(0, |purge_at| purge_at(object))
+    rondo_protocol::object::purge_at(object).unwrap_or_default().0
 }
 
 /// The count, size and latest purge time of the objects that have a purge time (a time at which compaction can drop

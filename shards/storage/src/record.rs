@@ -1,26 +1,13 @@
 //! Log records and their sequence numbers.
 
 use bytes::Bytes;
-use core::fmt;
+pub use rondo_protocol::ticket::Lsn;
 use serde::{Deserialize, Serialize};
 
-/// A log sequence number (LSN) within one shard. The n-th record ever appended has LSN n; LSN 0 precedes the first
-/// record.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Lsn(pub u64);
-
-impl Lsn {
-    /// The next LSN.
-    pub fn next(self) -> Lsn {
-        Lsn(self.0 + 1)
-    }
-}
-
-impl fmt::Display for Lsn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "lsn {}", self.0)
-    }
-}
+/// Serializes an [`Lsn`] as a plain number: `#[serde(with = "LsnNumber")]`.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Lsn")]
+pub(crate) struct LsnNumber(pub(crate) u64);
 
 #[derive(Clone, Debug)]
 pub enum LogRecord<'a> {

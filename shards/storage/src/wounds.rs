@@ -10,7 +10,7 @@ use crate::error::StorageError;
 use crate::limits::{WOUND_TEXT_BYTES_MAX, WOUNDS_MAX};
 use crate::manifest::Manifest;
 use crate::mirrored_file::{Choice, MirroredFile};
-use crate::record::Lsn;
+use crate::record::{Lsn, LsnNumber};
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
@@ -82,6 +82,7 @@ pub struct Wound {
     pub from: u128,
     pub to: u128,
     /// The highest LSN whose write may be missing.
+    #[serde(with = "LsnNumber")]
     pub upto: Lsn,
     /// The number of missing objects, if it is known exactly.
     pub keys: Option<u64>,

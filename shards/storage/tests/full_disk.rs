@@ -6,7 +6,7 @@ use rondo_storage::testing::table_of;
 use rondo_storage::{Lsn, RunStore, SortedEntry, SortedStore, SortedStoreError, write_checkpoint};
 use std::collections::BTreeMap;
 
-use crate::engines::{GONE_LAST, large, set_purge_rule};
+use crate::engines::{GONE_LAST, large};
 use crate::support::life::power_cuts;
 use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
@@ -36,7 +36,6 @@ struct Small {
 
 impl Small {
     fn new() -> Small {
-        set_purge_rule();
         let disk = TracedDisk::default();
         disk.limit(DISK_BYTES);
         let store = RunStore::on(disk.clone()).expect("opened");

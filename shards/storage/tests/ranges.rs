@@ -1,6 +1,6 @@
 //! Runs that cover ranges: merges in pieces, imports and dropped ranges, against a model and through power cuts.
 
-use crate::engines::{GONE_AT_70, all_entries, cold_get, large, set_purge_rule};
+use crate::engines::{GONE_AT_70, GONE_LAST, all_entries, cold_get, large};
 use crate::support::life::power_cuts;
 use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
@@ -48,7 +48,6 @@ struct World {
 
 impl World {
     fn new() -> World {
-        set_purge_rule();
         let disk = TracedDisk::default();
         World { store: open(&disk, usize::MAX), disk, model: Model::new(), version: 0 }
     }
@@ -294,8 +293,7 @@ fn an_export_reads_its_range_in_few_reads_and_little_beyond_it() {
 #[test]
 fn expired_values_free_their_space_between_long_lived_ones() {
     let mut world = World::new();
-    let object =
-        |key| Some(if key % 50 == 0 { Bytes::from_static(b"deleted") } else { Bytes::from_static(GONE_AT_70) });
+    let object = |key| Some(if key % 50 == 0 { Bytes::from_static(GONE_LAST) } else { Bytes::from_static(GONE_AT_70) });
     write(&mut world.store, &(0..KEYS).map(|key| (key, object(key))).collect());
     world.store.set_horizon(70);
     world.store.compact().expect("merged");

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::engines::{FILTER_BYTES, GONE_AT_70, Home, cold_get, get, large, set_purge_rule};
+use crate::engines::{FILTER_BYTES, GONE_AT_70, Home, cold_get, get, large};
 use crate::keyring;
 use crate::support::life::power_cuts;
 use crate::support::traced::{Files, TracedDisk};
@@ -297,7 +297,6 @@ fn scan(store: &dyn SortedStore) -> Vec<(u64, u64)> {
 
 #[test]
 fn what_is_gone_leaves_the_disk_and_nothing_older_comes_up() {
-    set_purge_rule();
     for (memory, deleted) in [0, FILTER_BYTES].into_iter().flat_map(|memory| [(memory, 3), (memory, KEYS)]) {
         let (home, mut model) = (Home::with_filters(memory), Model::new());
         let mut store = indexed(&home);

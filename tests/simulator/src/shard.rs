@@ -117,7 +117,6 @@ impl SimShard {
         home: &MemoryHome,
         limits: WalLimits,
     ) -> SimShard {
-        rondo_driver::teach_storage();
         let place = PeerShard { node: parts.actor.node, shard: parts.index };
         let shards = parts.introduction.shards;
         let log = ShardLog::resume(disk.clone(), &parts.recovered, limits);

@@ -41,7 +41,6 @@ struct State {
 
 impl State {
     fn open(directory: RunDirectory, lives: usize) -> State {
-        rondo_driver::teach_storage();
         let runs = RunStore::with_limits(directory.clone(), LIMITS, INDEX_BYTES[lives % INDEX_BYTES.len()]);
         let runs = runs.expect("a disk that works opens, whatever a power cut has left");
         let backups = BackupChain::default();

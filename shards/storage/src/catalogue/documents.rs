@@ -8,7 +8,7 @@ use super::engine::damaged;
 use super::names::NameTable;
 use super::ranges::TokenRanges;
 use super::sampling::LEVEL_MAX;
-use crate::record::Lsn;
+use crate::record::{Lsn, LsnNumber};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -33,6 +33,7 @@ pub(super) struct CatalogueHeader {
     pub(super) version: u32,
     pub(super) seal: u64,
     /// The LSN of the sorted store's last record when the header was written.
+    #[serde(with = "LsnNumber")]
     pub(super) upto: Lsn,
     pub(super) names: u64,
     /// The wrapping sum of the checksums of all key names in the catalogue.

@@ -1,8 +1,8 @@
 use super::*;
 use crate::memtable::FrozenMemtable;
-use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
+use crate::testing::purged_at;
 use crate::testing::table_of;
 use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
 use core::ops::Range;
@@ -96,13 +96,14 @@ fn routed(keyspace: &str, number: u32) -> Vec<u8> {
 }
 
 /// A table with these keys; an empty value removes them.
-fn table(keyspace: &str, numbers: Range<u32>, value: &'static str, upto: Lsn) -> Arc<FrozenMemtable> {
-    let (keys, value): (Vec<_>, _) = (numbers.map(|number| routed(keyspace, number)).collect(), Bytes::from(value));
+fn table(keyspace: &str, numbers: Range<u32>, value: impl AsRef<[u8]>, upto: Lsn) -> Arc<FrozenMemtable> {
+    let (keys, value): (Vec<_>, _) =
+        (numbers.map(|number| routed(keyspace, number)).collect(), Bytes::copy_from_slice(value.as_ref()));
     let object = Some(&value).filter(|value| !value.is_empty());
     table_of(keys.iter().map(|routed| SortedEntry { token: xxh3_128(routed), routed, object, lsn: upto }), upto)
 }
 
-fn write(store: &mut CataloguedStore, keyspace: &str, numbers: Range<u32>, value: &'static str) {
+fn write(store: &mut CataloguedStore, keyspace: &str, numbers: Range<u32>, value: impl AsRef<[u8]>) {
     let upto = store.durable_upto().expect("known").next();
     store.checkpoint(&table(keyspace, numbers, value, upto))().expect("written");
 }
@@ -212,11 +213,9 @@ fn keys_of_the_memtable_count_before_their_checkpoint() {
 
 #[test]
 fn keys_leave_the_counts_when_they_expire_and_the_catalogue_when_they_are_purged() {
-    crate::set_purge_rule(|object| object.strip_prefix(b"until ").map_or(0, |time| (time[0] - b'0').into()));
-    assert_eq!(purge_at(b"until 5"), 5, "no other test of this program sets a rule");
     let mut store = open(&Watched::default(), MemoryHome::default());
     write(&mut store, "a", 0..10, "value");
-    write(&mut store, "a", 6..14, "until 5");
+    write(&mut store, "a", 6..14, purged_at(5));
     let keys_at = |store: &CataloguedStore, now| {
         let KeyspaceCount { keys, expiring, .. } = count(&store.step(now, None), "a");
         (keys, expiring)

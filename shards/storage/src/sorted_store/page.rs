@@ -37,7 +37,7 @@ pub struct ScanEntry {
     pub object_bytes: u32,
     /// The LSN of the log record that wrote the entry.
     pub lsn: Lsn,
-    /// The time at which the object can be purged ([`crate::set_purge_rule`]). 0 means never.
+    /// The time at which the object can be purged. 0 means never.
     pub purge_at: u64,
 }
 

@@ -11,7 +11,7 @@ use super::batch::PendingRecord;
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
 use crate::checked_json::{CheckedJson, Fault};
 use crate::limits::{BATCH_BYTES_MAX, OBJECT_BYTES_MAX, PAGE_BYTES, ROUTED_BYTES_MAX};
-use crate::record::{LogRecord, Lsn};
+use crate::record::{LogRecord, Lsn, LsnNumber};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,7 @@ const _: () = assert!(ROUTED_BYTES_MAX <= u16::MAX as usize);
 #[serde(deny_unknown_fields)]
 pub(crate) struct SegmentHeader {
     pub(crate) shard: u16,
+    #[serde(with = "LsnNumber")]
     pub(crate) first_lsn: Lsn,
     pub(crate) salt: u64,
     /// The preallocated length of the segment, in bytes; a shorter file has been truncated.

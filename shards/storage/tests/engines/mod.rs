@@ -2,6 +2,7 @@
 use crate::keyring;
 use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
+use rondo_storage::testing::purged_at;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     ColdFound, ColdRead, ColdStep, Engine, FrozenMemtable, Lsn, PageLimits, RunStore, STORE_DIR, ShardStore,
@@ -18,17 +19,8 @@ pub const CACHE_BYTES: u64 = 1 << 20;
 pub const FILTER_BYTES: usize = 1 << 20;
 
 /// Objects whose purge times are 70 and `u64::MAX`.
-pub const GONE_AT_70: &[u8] = b"gone at 70";
-pub const GONE_LAST: &[u8] = b"deleted";
-
-/// Installs the purge rule. All tests share it, because a process has only one.
-pub fn set_purge_rule() {
-    rondo_storage::set_purge_rule(|object| match object {
-        GONE_AT_70 => 70,
-        GONE_LAST => u64::MAX,
-        _ => 0,
-    });
-}
+pub const GONE_AT_70: &[u8] = &purged_at(70);
+pub const GONE_LAST: &[u8] = &purged_at(u64::MAX);
 
 /// A directory with a store in it.
 pub struct Home {
