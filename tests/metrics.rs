@@ -9,7 +9,6 @@ use std::time::Duration;
 use rondo_protocol::wire::DataAnswer;
 
 use crate::support::http::Http;
-use crate::support::prometheus::Prometheus;
 use crate::support::raw::{RawClient, get, put};
 use crate::support::{TestCluster, eventually, http, http_get, metric, metric_in, skip};
 
@@ -55,7 +54,7 @@ fn promtool_finds_nothing_to_complain_about() {
 #[ignore = "second tier: needs Prometheus"]
 fn a_real_prometheus_answers_the_questions_of_the_page() {
     let mut cluster = busy_node();
-    let Some(prometheus) = Prometheus::watch(&cluster) else {
+    let Some(prometheus) = cluster.start_prometheus() else {
         return skip("the questions of docs/metrics.md: prometheus is not here (Debian: prometheus)");
     };
     let mut client = RawClient::greeted(cluster.node(0).client);

@@ -27,9 +27,6 @@ mod redis;
 mod report;
 mod routes;
 mod server_cpu;
-#[cfg(test)]
-#[path = "../../tests/support/skip.rs"]
-mod skip;
 mod slo;
 mod step;
 mod tally;

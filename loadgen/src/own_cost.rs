@@ -107,8 +107,8 @@ impl OwnCost {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::skip::skip;
     use crate::tally::Kind;
+    use rondo_test_common::skip;
 
     fn cost(cpu_millis: u64, waited_millis: u64) -> OwnCost {
         let (cpu, waited) = (Duration::from_millis(cpu_millis), Duration::from_millis(waited_millis));

@@ -6,10 +6,9 @@ use std::process::{Command, Output, Stdio};
 
 use rondo_client::{Options, Refusal, blocking};
 use rondo_fake_server::{Behaviour, FakeServer};
+use rondo_test_common::skip;
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::support::skip::skip;
 
 fn command(arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rondo-loadgen"));

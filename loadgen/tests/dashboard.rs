@@ -5,11 +5,8 @@ use std::process::{Child, Command, Stdio};
 
 use rondo_client::Refusal;
 use rondo_fake_server::{Behaviour, FakeServer};
-
-use crate::question;
-use crate::support::prometheus::Prometheus;
-use crate::support::skip::skip;
-use crate::support::{eventually, http_get};
+use rondo_test_common::prometheus::Prometheus;
+use rondo_test_common::{eventually, http_get, question, skip};
 
 /// A load generator process that runs until this is dropped.
 struct Load {

@@ -1,4 +1,6 @@
 //! Formats a log line as a JSON object: time, level, area, message and the event's fields.
+//!
+//! The JSON formatter of `tracing-subscriber` cannot produce these released field names.
 
 use std::fmt::{self, Debug};
 

@@ -3,17 +3,15 @@
 //!
 //! Needs `prometheus` and `promtool` (Debian: `apt-get install prometheus`); without them a test prints `SKIPPED`.
 
-mod question;
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use question::{Question, find_all_series, list, selectors, text};
 use rondo_client::Options;
 use rondo_client::blocking::Client;
+use rondo_test_common::question::{self, Question, find_all_series, list, selectors, text};
 
 use crate::support::prometheus::Prometheus;
 use crate::support::watched_cluster::GRAFANA;
@@ -26,7 +24,7 @@ fn every_panel_variable_and_alert_finds_what_it_asks_for_while_a_node_is_missing
     // Frequent sweeps, so that a missing node soon blocks one.
     cluster.configure("sweep-interval-seconds = 1\n");
     cluster.found();
-    let Some(prometheus) = Prometheus::watch(&cluster) else {
+    let Some(prometheus) = cluster.start_prometheus() else {
         return skip("the dashboards against a real Prometheus: it is not installed (apt-get install prometheus)");
     };
     let client = cluster.connect();

@@ -1,11 +1,12 @@
 //! A headless browser, driven over WebDriver (JSON over plain HTTP).
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::io::{BufRead, BufReader};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use rondo_test_common::http_within;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -115,24 +116,9 @@ impl Browser {
         value
     }
 
-    /// Sends a request. The driver keeps connections open, so the response is read by its `Content-Length`.
-    fn try_ask(&self, request: &str, body: &str) -> io::Result<Value> {
-        let mut stream = TcpStream::connect(self.address)?;
-        stream.set_read_timeout(Some(ANSWERS_WITHIN))?;
-        write!(stream, "{request} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
-        let mut answer = BufReader::new(stream);
-        let mut length = 0;
-        for line in answer.by_ref().lines() {
-            let line = line?.to_ascii_lowercase();
-            if line.is_empty() {
-                break;
-            }
-            length =
-                line.strip_prefix("content-length:").and_then(|length| length.trim().parse().ok()).unwrap_or(length);
-        }
-        let mut body = vec![0; length];
-        answer.read_exact(&mut body)?;
-        Ok(serde_json::from_slice::<Value>(&body)?["value"].take())
+    fn try_ask(&self, request: &str, body: &str) -> Option<Value> {
+        let (_, answer) = http_within(ANSWERS_WITHIN, self.address, request, "host: localhost\r\n", body)?;
+        Some(serde_json::from_str::<Value>(&answer).ok()?["value"].take())
     }
 }
 

@@ -1,4 +1,5 @@
-//! A raw HTTP client on a persistent connection, with control over every byte.
+//! A raw HTTP client on a persistent connection, with control over every byte. Tests need that to send malformed,
+//! partial and pipelined requests, which no library sends.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -5,22 +5,16 @@
 
 pub mod account;
 pub mod archive;
-mod ask;
 pub mod backup;
 pub mod browser;
 pub mod certificates;
 pub mod dev;
-pub mod eavesdrop;
 pub mod grpc;
 pub mod http;
-pub mod prometheus;
 pub mod python;
-#[expect(dead_code, reason = "the tests of `rondo-shards` use the rest")]
-pub mod raw;
 pub mod redis;
 pub mod s3;
 pub mod shell;
-mod skip;
 pub mod switch;
 pub mod watched_cluster;
 
@@ -32,12 +26,11 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-pub use ask::{SOON, eventually, http, http_get};
 use rondo_client::blocking::Client;
+pub use rondo_test_common::{SOON, eavesdrop, eventually, http, http_get, prometheus, raw, skip};
 use rustix::net::{AddressFamily, SocketType};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-pub use skip::skip;
 use tempfile::TempDir;
 
 /// The settings of a keyspace whose keys are registers.

@@ -11,13 +11,13 @@ use super::{TestCluster, rondo};
 /// The directory of the shipped Prometheus and Grafana configuration.
 pub const GRAFANA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/grafana");
 
-impl Prometheus {
-    /// Starts Prometheus for `cluster` and waits until it has scraped all nodes. `None` if it is not installed.
-    pub fn watch(cluster: &TestCluster) -> Option<Prometheus> {
+impl TestCluster {
+    /// Starts Prometheus for this cluster and waits until it has scraped all nodes. `None` if it is not installed.
+    pub fn start_prometheus(&self) -> Option<Prometheus> {
         let directory = TempDir::new().expect("a temporary directory");
-        let nodes: Vec<String> = cluster.nodes().iter().map(|node| node.admin.to_string()).collect();
+        let nodes: Vec<String> = self.nodes().iter().map(|node| node.admin.to_string()).collect();
         configure(&nodes, directory.path());
-        let admin = cluster.nodes()[0].admin.to_string();
+        let admin = self.nodes()[0].admin.to_string();
         let order = |order: &[&str], file: &str| {
             let done = rondo(order);
             assert!(done.status.success(), "{done:?}");
@@ -26,7 +26,7 @@ impl Prometheus {
         order(&["user", "create", "prometheus", "--monitor", "--admin-port", &admin], "prometheus.password");
         order(&["cluster", "ca", "--admin", &admin], "ca.pem");
         // The cluster has its own IP address, on which this port is free.
-        let address = SocketAddr::new(cluster.nodes()[0].admin.ip(), 7690);
+        let address = SocketAddr::new(self.nodes()[0].admin.ip(), 7690);
         Prometheus::start(directory, address, nodes.len())
     }
 }

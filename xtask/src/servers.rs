@@ -1,7 +1,7 @@
 //! Starts the servers of a benchmark, waits until they are ready, and stops them on drop.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -166,9 +166,8 @@ impl Cluster {
             cluster.add(program, *peer, &join)?;
         }
         if 1 < count {
-            let order = || ask(cluster.admins[0], "POST /admin/cluster/init");
-            wait_for("rondo", || order().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")))
-                .map_err(|error| cluster.with_logs(error))?;
+            let order = || agent().post(format!("http://{}/admin/cluster/init", cluster.admins[0])).send_empty();
+            wait_for("rondo", || order().is_ok()).map_err(|error| cluster.with_logs(error))?;
         }
         cluster.wait_until_ready()?;
         Ok(cluster)
@@ -245,8 +244,7 @@ impl Cluster {
 
     /// Whether all nodes report being in sync.
     pub fn is_in_sync(&self) -> bool {
-        let is_in_sync =
-            |admin| http_get(admin, "/health/in-sync").is_ok_and(|answer| answer.ends_with("\r\n\r\nin sync\n"));
+        let is_in_sync = |admin| http_get(admin, "/health/in-sync").is_ok_and(|answer| answer == "in sync\n");
         self.admins.iter().all(|admin| is_in_sync(*admin))
     }
 
@@ -258,7 +256,7 @@ impl Cluster {
     }
 
     fn wait_until_ready(&self) -> Result<(), String> {
-        let is_ready = |admin| http_get(admin, "/health/ready").is_ok_and(|answer| answer.ends_with("\r\n\r\nready\n"));
+        let is_ready = |admin| http_get(admin, "/health/ready").is_ok_and(|answer| answer == "ready\n");
         let all = self.admins.iter().try_for_each(|admin| wait_for("rondo", || is_ready(*admin)));
         all.map_err(|error| self.with_logs(error))
     }
@@ -285,7 +283,7 @@ impl Cluster {
     }
 
     /// `/metrics` of the first node.
-    pub fn scrape(&self) -> std::io::Result<String> {
+    pub fn scrape(&self) -> Result<String, ureq::Error> {
         http_get(self.admins[0], "/metrics")
     }
 
@@ -312,19 +310,13 @@ fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Opti
     }
 }
 
-/// Sends a GET and returns the whole response, including its headers.
-pub fn http_get(admin: SocketAddr, path: &str) -> std::io::Result<String> {
-    ask(admin, &format!("GET {path}"))
+/// Sends a GET and returns the body. A status of 400 or more is an error.
+pub fn http_get(admin: SocketAddr, path: &str) -> Result<String, ureq::Error> {
+    agent().get(format!("http://{admin}{path}")).call()?.body_mut().read_to_string()
 }
 
-/// Sends `request` (a method and a path) without a body, and returns the whole response.
-fn ask(admin: SocketAddr, request: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(admin)?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    write!(stream, "{request} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+fn agent() -> ureq::Agent {
+    ureq::Agent::config_builder().proxy(None).timeout_global(Some(Duration::from_secs(5))).build().new_agent()
 }
 
 fn wait_for(what: &str, is_there: impl FnMut() -> bool) -> Result<(), String> {

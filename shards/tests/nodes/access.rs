@@ -11,10 +11,10 @@ use std::thread;
 use rondo_protocol::access::{Access, Rights};
 use rondo_protocol::wire::DataAnswer;
 use rondo_shards::{FoundingOrder, Node, NodeConfig};
+use rondo_test_common::raw::{RawClient, get, put, value_of};
 use tempfile::tempdir;
 
 use crate::cluster::Cluster;
-use crate::raw::{RawClient, get, put, value_of};
 use crate::world::{LONG, close_to, cluster_key, config, eventually, free_address};
 
 /// A node of a cluster with this key. Each digit stands for a key; without one the node has none.

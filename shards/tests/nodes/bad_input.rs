@@ -5,8 +5,8 @@ use std::net::Shutdown;
 
 use rondo_protocol::wire::error_reply::ErrorCode;
 use rondo_protocol::wire::{ClientReply, DataAnswer};
+use rondo_test_common::raw::{RawClient, frame, get, put, value_of};
 
-use crate::raw::{RawClient, frame, get, put, value_of};
 use crate::world::{LONG, eventually, start_alone};
 
 /// A valid frame of a request with id 9.

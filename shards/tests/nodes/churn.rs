@@ -8,8 +8,8 @@ use std::thread;
 use std::time::Instant;
 
 use rondo_protocol::wire::{ClientReply, DataAnswer};
+use rondo_test_common::raw::{RawClient, frame, get, put};
 
-use crate::raw::{RawClient, frame, get, put};
 use crate::world::{LONG, start_alone};
 
 const THREADS: usize = 8;

@@ -13,9 +13,9 @@ use rondo_protocol::topology::{Change, Goal, Topology};
 use rondo_protocol::wire::DataAnswer;
 use rondo_shards::{CallAnswer, CallFailure, FoundingOrder, Node, NodeConfig, Stopped};
 use rondo_storage::ClusterKeys;
+use rondo_test_common::raw::{RawClient, get, put, value_of};
 use tempfile::{TempDir, tempdir};
 
-use crate::raw::{RawClient, get, put, value_of};
 use crate::world::{LONG, cluster_key, config, eventually, free_address};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -2,13 +2,11 @@
 //! of the crate.
 
 #[expect(dead_code, reason = "the tests of nodes use the rest")]
-#[path = "../../../tests/support/raw.rs"]
-mod raw;
-#[expect(dead_code, reason = "the tests of nodes use the rest")]
 mod world;
 
 use core::num::NonZeroU16;
 use rondo_storage::Keyring;
+use rondo_test_common::raw::{RawClient, get, key_of, put, value_of};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -35,7 +33,6 @@ use tempfile::tempdir;
 
 use crate::security::tls::NodeTls;
 use crate::{Node, NodeConfig};
-use raw::{RawClient, get, key_of, put, value_of};
 use world::{LONG, any_port, close_to, cluster_key, config, eventually, free_address};
 
 /// A node of a cluster with a cluster key.

@@ -7,8 +7,8 @@ use rondo_protocol::wire::DataAnswer;
 use rondo_shards::ShardJob;
 use rondo_storage::scrub::check_shard_store;
 use rondo_storage::{JobProgress, Keyring, Wounds};
+use rondo_test_common::raw::{RawClient, put};
 
-use crate::raw::{RawClient, put};
 use crate::world::{LONG, start_alone};
 
 #[test]

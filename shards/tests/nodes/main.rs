@@ -9,11 +9,7 @@ mod access;
 mod bad_input;
 mod churn;
 mod cluster;
-#[path = "../../../tests/support/eavesdrop.rs"]
-mod eavesdrop;
 mod jobs;
-#[path = "../../../tests/support/raw.rs"]
-mod raw;
 mod rights;
 mod single;
 mod tls;

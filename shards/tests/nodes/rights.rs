@@ -12,8 +12,8 @@ use rondo_protocol::wire::hello::Login;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 use rondo_protocol::wire::{BatchKind, ClientHello, ClientReply, DataAnswer, ErrorCode, Opcode};
+use rondo_test_common::raw::{RawClient, delete, get, key_of, put};
 
-use crate::raw::{RawClient, delete, get, key_of, put};
 use crate::world::{LONG, close_to, start_alone};
 
 const USERS: [&str; 5] = ["reader", "writer", "other", "monitor", "admin"];

@@ -9,9 +9,9 @@ use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer};
 use rondo_shards::{Node, NodeConfig, Phase, RequestKind, ShardReport};
+use rondo_test_common::raw::{RawClient, delete, get, put, value_of};
 use tempfile::tempdir;
 
-use crate::raw::{RawClient, delete, get, put, value_of};
 use crate::world::{LONG, config, eventually, free_address, start_alone, start_in};
 
 #[test]

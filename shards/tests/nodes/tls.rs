@@ -18,13 +18,13 @@ use rondo_protocol::wire::{
     decode_reply, next_frame,
 };
 use rondo_shards::{CertificateFiles, Node, NodeConfig};
+use rondo_test_common::eavesdrop::{Heard, eavesdrop};
+use rondo_test_common::raw::{RawClient, frame, get, put, value_of};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use socket2::{Domain, Socket, Type};
 use tempfile::tempdir;
 
-use crate::eavesdrop::{Heard, eavesdrop};
-use crate::raw::{RawClient, frame, get, put, value_of};
 use crate::world::{LONG, config, eventually, free_address};
 
 #[test]

@@ -1,4 +1,6 @@
 //! Compares REST with the binary protocol, using the same keys, values and number of connections, at depth 1.
+//!
+//! The client is minimal, because it shares the cores with the node whose CPU time is measured.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -110,7 +110,7 @@ impl LimitedServer {
 
     fn wait_until_ready(&self) -> Result<(), String> {
         let is_ready = || match self.admin {
-            Some(admin) => http_get(admin, "/health/ready").is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")),
+            Some(admin) => http_get(admin, "/health/ready").is_ok(),
             None => answers_ping(self.process.address).unwrap_or(false),
         };
         let is_alive = || check_interrupt().and_then(|()| Usage::of(&self.pids())).map(drop);

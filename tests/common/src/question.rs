@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::support::prometheus::{Prometheus, numbers_of};
+use crate::prometheus::{Prometheus, numbers_of};
 
 /// One query of one panel, with its variables filled in.
 #[derive(Clone, Debug)]

@@ -1,5 +1,4 @@
-//! Reports tests that cannot run on this machine. It is a separate file so that the tests of other crates can include
-//! it.
+//! Reports tests that cannot run on this machine.
 
 use std::io::Write;
 

@@ -1,5 +1,4 @@
-//! A blocking client that sends exactly the bytes that a test gives it. It is a separate file so that the tests of
-//! other crates can include it.
+//! A blocking client that sends exactly the bytes that a test gives it.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};

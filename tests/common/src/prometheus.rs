@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{eventually, http_get};
+use crate::{eventually, http_get};
 
 /// The time range of queries: longer than any test runs.
 const LOOK_BACK_SECONDS: f64 = 120.0;
