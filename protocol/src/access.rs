@@ -85,7 +85,7 @@ pub struct Authority {
 
 /// An action that needs a right.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action<'a> {
+pub enum GuardedAction<'a> {
     /// Read keys of this keyspace.
     Read(&'a [u8]),
     /// Change keys of this keyspace.
@@ -179,12 +179,12 @@ impl User {
 }
 
 impl Rights {
-    pub fn allow(&self, action: Action<'_>) -> bool {
+    pub fn allow(&self, action: GuardedAction<'_>) -> bool {
         let (keyspace, writes) = match action {
-            Action::Read(keyspace) => (keyspace, false),
-            Action::Write(keyspace) => (keyspace, true),
-            Action::Monitor => return self.admin || self.monitor,
-            Action::Administer => return self.admin,
+            GuardedAction::Read(keyspace) => (keyspace, false),
+            GuardedAction::Write(keyspace) => (keyspace, true),
+            GuardedAction::Monitor => return self.admin || self.monitor,
+            GuardedAction::Administer => return self.admin,
         };
         let covers = |right: &KeyspaceRight| {
             (right.keyspace.as_bytes() == keyspace || right.keyspace == ALL_KEYSPACES) && (right.may_write || !writes)
@@ -223,7 +223,7 @@ impl Access {
     }
 
     #[inline]
-    pub fn allows(&self, principal: Principal, action: Action<'_>) -> bool {
+    pub fn allows(&self, principal: Principal, action: GuardedAction<'_>) -> bool {
         match principal {
             Principal::Anonymous => self.allows_anonymous,
             Principal::User(id) => self.user_of(id).is_some_and(|user| user.rights.allow(action)),
@@ -234,7 +234,7 @@ impl Access {
     /// the right for any keyspace suffices.
     pub fn allows_scripts(&self, principal: Principal, keyspace: Option<&[u8]>) -> bool {
         match (keyspace, principal) {
-            (Some(keyspace), _) => self.allows(principal, Action::Read(keyspace)),
+            (Some(keyspace), _) => self.allows(principal, GuardedAction::Read(keyspace)),
             (None, Principal::Anonymous) => self.allows_anonymous,
             (None, Principal::User(id)) => {
                 self.user_of(id).is_some_and(|user| user.rights.admin || !user.rights.keyspaces.is_empty())
@@ -381,12 +381,12 @@ mod tests {
     #[test]
     fn each_right_allows_what_it_says_and_nothing_else() {
         let actions = [
-            Action::Read(b"carts"),
-            Action::Write(b"carts"),
-            Action::Read(b"other"),
-            Action::Write(b"other"),
-            Action::Monitor,
-            Action::Administer,
+            GuardedAction::Read(b"carts"),
+            GuardedAction::Write(b"carts"),
+            GuardedAction::Read(b"other"),
+            GuardedAction::Write(b"other"),
+            GuardedAction::Monitor,
+            GuardedAction::Administer,
         ];
         let allowed = |rights: &Rights| actions.map(|action| u8::from(rights.allow(action)));
         assert_eq!(allowed(&Rights::default()), [0, 0, 0, 0, 0, 0]);
@@ -410,12 +410,12 @@ mod tests {
         for wrong in [("b", "a"), ("e", "e")] {
             assert_eq!(access.admit(local, Some(wrong)), Err(LoginError::Wrong));
         }
-        assert!(access.allows(b, Action::Write(b"any")) && !access.allows(b, Action::Monitor));
+        assert!(access.allows(b, GuardedAction::Write(b"any")) && !access.allows(b, GuardedAction::Monitor));
         access.set(User { password: PasswordHash::of(b"new"), ..user("b", Rights::default()) });
-        assert!(!access.knows(b) && !access.allows(b, Action::Read(b"any")));
-        assert!(access.allows(Principal::Anonymous, Action::Administer));
+        assert!(!access.knows(b) && !access.allows(b, GuardedAction::Read(b"any")));
+        assert!(access.allows(Principal::Anonymous, GuardedAction::Administer));
         assert!(access.remove(ANONYMOUS) && !access.remove(ANONYMOUS));
-        assert!(!access.allows(Principal::Anonymous, Action::Read(b"any")));
+        assert!(!access.allows(Principal::Anonymous, GuardedAction::Read(b"any")));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use rondo_protocol::topology::{BackupSchedule, Change};
+use rondo_protocol::topology::{BackupSchedule, TopologyChange};
 use rondo_shards::Node;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -50,7 +50,9 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<Sched
         Ok(Err(refused)) => return refused.into_response(),
         Err(error) => return refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response(),
     };
-    let set = move |node: &Node| decide(node, Change::SetBackups(schedule)).and_then(|_| schedule_json(node, &record));
+    let set = move |node: &Node| {
+        decide(node, TopologyChange::SetBackups(schedule)).and_then(|_| schedule_json(node, &record))
+    };
     admin.ask_shards(move |node| set(node).map(Json)).await
 }
 

@@ -16,7 +16,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use rondo_protocol::topology::{Availability, Change, Goal, Topology, Undecided};
+use rondo_protocol::topology::{Availability, Goal, Topology, TopologyChange, Undecided};
 use rondo_shards::{Node, NodeStatus, PeerStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -147,27 +147,27 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
             return Ok(said);
         }
         ClusterOrder::Advise => return advice::advise(&topology, &node.status()),
-        ClusterOrder::Abort => Change::Abort,
+        ClusterOrder::Abort => TopologyChange::Abort,
         ClusterOrder::Remove { name } if is_there(node, &name) => {
             return Err(conflict(format!(
                 "{name} is still running: use `rondo cluster leave`, which removes it automatically"
             )));
         }
-        ClusterOrder::Remove { name } => Change::Remove { name },
+        ClusterOrder::Remove { name } => TopologyChange::Remove { name },
         ClusterOrder::CreateKeyspace(order) => {
             let keyspace = keyspace_of(&order, None)?;
             let said =
                 json!({ "policy": policy_word(keyspace.policy), "users": topology.access.users_of(&order.name) });
-            return propose(node, &topology, Change::CreateKeyspace(keyspace), said, true);
+            return propose(node, &topology, TopologyChange::CreateKeyspace(keyspace), said, true);
         }
         ClusterOrder::DropKeyspace { name } => {
             let said = json!({ "users": topology.access.users_of(&name) });
-            return propose(node, &topology, Change::DropKeyspace { name }, said, true);
+            return propose(node, &topology, TopologyChange::DropKeyspace { name }, said, true);
         }
         ClusterOrder::AlterKeyspace(order) => {
             let known = topology.keyspace(&order.name);
             let wanted = keyspace_of(&order, known.as_ref())?;
-            let change = Change::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
+            let change = TopologyChange::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
             // Changing N changes the ring; the other settings of a keyspace do not.
             let goal = topology.amended(&change).map_err(conflict)?.goal();
             return propose(node, &topology, change, moves_json(&topology, &goal, &node.status())?, true);
@@ -182,12 +182,18 @@ fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Resu
     if said["steps"] == 0 {
         return Ok(said);
     }
-    propose(node, topology, Change::Begin { epoch: topology.epoch, goal }, said, commit)
+    propose(node, topology, TopologyChange::Begin { epoch: topology.epoch, goal }, said, commit)
 }
 
 /// Adds to the JSON response `said` how many failures the cluster would tolerate after `change`. If `commit` is true,
 /// also proposes the change to the members.
-fn propose(node: &Node, topology: &Topology, change: Change, mut said: Value, commit: bool) -> Result<Value, Refusal> {
+fn propose(
+    node: &Node,
+    topology: &Topology,
+    change: TopologyChange,
+    mut said: Value,
+    commit: bool,
+) -> Result<Value, Refusal> {
     let then = topology.amended(&change).map_err(conflict)?;
     said["can_lose"] = can_lose_json(&judge_patiently(node, topology, &then)?);
     if commit {
@@ -234,7 +240,7 @@ fn is_there(node: &Node, name: &str) -> bool {
 
 /// Gets the members to agree on `change`, and returns the new epoch. Waits, with a time limit, until all reachable
 /// members know that epoch, so that a new keyspace is usable through any of them.
-pub(super) fn decide(node: &Node, change: Change) -> Result<u64, Refusal> {
+pub(super) fn decide(node: &Node, change: TopologyChange) -> Result<u64, Refusal> {
     let epoch = node.change(change).ok_or_else(silent)?.map_err(|why| match why {
         Undecided::Senseless(why) => conflict(why),
         Undecided::NoMajority { .. } => refusal(StatusCode::GATEWAY_TIMEOUT, why),

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use rondo_protocol::access::{Action, LoginError};
+use rondo_protocol::access::{GuardedAction, LoginError};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ impl Guard {
     }
 
     /// Fails if the caller lacks the right for `action`. The error names that right.
-    fn check(&self, caller: &Caller, action: Action<'_>) -> Result<(), String> {
+    fn check(&self, caller: &Caller, action: GuardedAction<'_>) -> Result<(), String> {
         if self.entrance.allows(caller, action) {
             return Ok(());
         }
@@ -58,7 +58,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     if needed == Needed::Probe {
         let caller = guard.entrance.admit_probe(&head);
         let answer = next.run(Request::from_parts(head, body)).await;
-        let may_see_reason = caller.is_some_and(|caller| guard.entrance.allows(&caller, Action::Monitor));
+        let may_see_reason = caller.is_some_and(|caller| guard.entrance.allows(&caller, GuardedAction::Monitor));
         return if may_see_reason { answer } else { in_one_word(route, answer.status()) };
     }
     // Web pages cannot reach the admin socket, so it needs no check of host and origin.
@@ -72,7 +72,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
         (needed == Needed::Read).then(|| Query::parse(&head.uri, &["key", "prefix", "cursor"]).unwrap_or_default());
     let action = match (needed, &query) {
         (Needed::Right(action), _) => Some(action),
-        (_, query) => query.as_ref().map(|query| Action::Read(&query.keyspace)),
+        (_, query) => query.as_ref().map(|query| GuardedAction::Read(&query.keyspace)),
     };
     let mut caller = None;
     if let Some(action) = action {

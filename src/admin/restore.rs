@@ -10,7 +10,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_protocol::access::Access;
-use rondo_protocol::topology::{Change, ClusterSettings};
+use rondo_protocol::topology::{ClusterSettings, TopologyChange};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, is_authority};
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     });
     if wanted != known {
         let keys = node.member_keys(&topology).map_err(conflict)?;
-        decide(node, Change::SetAccess { known, wanted, keys })?;
+        decide(node, TopologyChange::SetAccess { known, wanted, keys })?;
     }
     Ok(answer)
 }
@@ -79,9 +79,9 @@ fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<boo
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     let change = match node.topology().ok_or_else(silent)?.keyspace(&wanted.name) {
-        None => Change::CreateKeyspace(wanted),
+        None => TopologyChange::CreateKeyspace(wanted),
         Some(known) if replaces && known != wanted && known.policy == wanted.policy => {
-            Change::AlterKeyspace { known, wanted }
+            TopologyChange::AlterKeyspace { known, wanted }
         }
         Some(_) => return Ok(false),
     };

@@ -1,7 +1,7 @@
 //! Defines the access right that each request to the admin port requires.
 
 use axum::http::Method;
-use rondo_protocol::access::Action;
+use rondo_protocol::access::GuardedAction;
 
 /// The right that the caller of a route needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -11,13 +11,13 @@ pub(super) enum Needed {
     /// A health probe, which needs no right. Callers without the right to monitor the cluster get only the HTTP status
     /// and a one-word body.
     Probe,
-    Right(Action<'static>),
+    Right(GuardedAction<'static>),
     /// The right to read the keyspace that the query names.
     Read,
 }
 
-const MONITOR: Needed = Needed::Right(Action::Monitor);
-const ADMINISTER: Needed = Needed::Right(Action::Administer);
+const MONITOR: Needed = Needed::Right(GuardedAction::Monitor);
+const ADMINISTER: Needed = Needed::Right(GuardedAction::Administer);
 
 /// The right that each combination of method and route requires. `HEAD` requires the same right as `GET`.
 const TABLE: &[(Method, &str, Needed)] = &[
@@ -67,12 +67,12 @@ fn listed(method: &Method, route: Option<&str>) -> Option<Needed> {
 }
 
 /// Returns the command-line option of `rondo user set` that grants the right to perform `action`.
-pub(super) fn option_of(action: Action<'_>) -> &'static str {
+pub(super) fn option_of(action: GuardedAction<'_>) -> &'static str {
     match action {
-        Action::Read(_) => "--read",
-        Action::Write(_) => "--write",
-        Action::Monitor => "--monitor",
-        Action::Administer => "--admin",
+        GuardedAction::Read(_) => "--read",
+        GuardedAction::Write(_) => "--write",
+        GuardedAction::Monitor => "--monitor",
+        GuardedAction::Administer => "--admin",
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
                 // HTTP.
                 let statuses = match needed.unwrap_or_else(|| panic!("{method} {route} is not in the table")) {
                     Needed::Nothing | Needed::Probe => [200, 200, 200, 200, 200, 200],
-                    Needed::Right(Action::Monitor) => [401, 403, 200, 200, 200, 403],
+                    Needed::Right(GuardedAction::Monitor) => [401, 403, 200, 200, 200, 403],
                     Needed::Right(_) | Needed::Read => [401, 403, 403, 200, 200, 403],
                 };
                 let callers = [

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access, Authority, KeyspaceRight, PasswordHash, Rights, User};
-use rondo_protocol::topology::{Change, Topology};
+use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::{Node, NodeStatus, new_authority};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ fn obey(node: &Node, order: UserOrder) -> Result<Response, Refusal> {
     }
     let (wanted, mut answer) = changed(&topology, order)?;
     let keys = node.member_keys(&topology).map_err(conflict)?;
-    let change = Change::SetAccess { known: topology.access.clone(), wanted, keys };
+    let change = TopologyChange::SetAccess { known: topology.access.clone(), wanted, keys };
     topology.amended(&change).map_err(conflict)?;
     answer["epoch"] = decide(node, change)?.into();
     Ok(Json(answer).into_response())
@@ -215,7 +215,7 @@ fn access_json(access: &Access) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rondo_protocol::access::{Action, Entrance, LoginError};
+    use rondo_protocol::access::{Entrance, GuardedAction, LoginError};
 
     use crate::config::keyspaces::with_defaults;
     use crate::http_server::entrance_tests;
@@ -233,7 +233,7 @@ mod tests {
             return Err(409);
         }
         let (wanted, answer) = changed(topology, order).map_err(|(status, _)| status.as_u16())?;
-        let change = Change::SetAccess { known: topology.access.clone(), wanted, keys: Vec::new() };
+        let change = TopologyChange::SetAccess { known: topology.access.clone(), wanted, keys: Vec::new() };
         *topology = topology.amended(&change).map_err(|_| 409_u16)?;
         Ok(answer)
     }
@@ -247,11 +247,16 @@ mod tests {
         assert!(password.len() == PASSWORD_LENGTH && password.bytes().all(|byte| byte.is_ascii_alphanumeric()));
         let principal = topology.access.admit(LOCAL, Some(("shop", password))).expect("it is right");
         let may = |access: &Access, action| access.allows(principal, action);
-        assert!(may(&topology.access, Action::Write(b"carts")) && !may(&topology.access, Action::Write(b"prices")));
+        assert!(
+            may(&topology.access, GuardedAction::Write(b"carts"))
+                && !may(&topology.access, GuardedAction::Write(b"prices"))
+        );
         assert_eq!(give(&mut topology, shop), Err(409));
         let set = json!({ "do": "set", "name": "shop", "write": ["*"], "monitor": true });
         give(&mut topology, set).expect("there is one");
-        assert!(may(&topology.access, Action::Write(b"prices")) && may(&topology.access, Action::Monitor));
+        assert!(
+            may(&topology.access, GuardedAction::Write(b"prices")) && may(&topology.access, GuardedAction::Monitor)
+        );
         let listed = json!({ "name": "shop", "admin": false, "monitor": true, "read": [], "write": ["*"] });
         assert_eq!(access_json(&topology.access), json!({ "anonymous": true, "users": [listed] }));
         give(&mut topology, json!({ "do": "remove", "name": "shop" })).expect("there is one");
@@ -264,7 +269,7 @@ mod tests {
         give(&mut topology, json!({ "do": "create", "name": "shop", "write": ["carts"], "read": ["prices", "*"] }))
             .expect("there is none yet");
         assert_eq!(topology.access.users_of("carts"), ["shop"]);
-        let topology = topology.amended(&Change::DropKeyspace { name: "carts".into() }).expect("it exists");
+        let topology = topology.amended(&TopologyChange::DropKeyspace { name: "carts".into() }).expect("it exists");
         let user = &access_json(&topology.access)["users"][0];
         assert_eq!((&user["write"], &user["read"]), (&json!([]), &json!(["*", "prices"])));
     }

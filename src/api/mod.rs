@@ -34,7 +34,7 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Version, header, request::Parts};
 use axum::response::{IntoResponse, Response};
 use rondo_client::Client;
-use rondo_protocol::access::{Action, Principal};
+use rondo_protocol::access::{GuardedAction, Principal};
 use tokio::sync::watch;
 
 use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits};
@@ -249,8 +249,8 @@ impl Rest {
     /// Adds detail to an "unknown keyspace" error. The node also returns that error if the keyspace exists but the user
     /// may not access it; the result then names the missing right. Otherwise the result lists the keyspaces that the
     /// user can read.
-    fn explain(&self, problem: Problem, head: &Parts, action: Action<'_>) -> Problem {
-        let (Action::Read(keyspace) | Action::Write(keyspace)) = action else { return problem };
+    fn explain(&self, problem: Problem, head: &Parts, action: GuardedAction<'_>) -> Problem {
+        let (GuardedAction::Read(keyspace) | GuardedAction::Write(keyspace)) = action else { return problem };
         let (true, Some(caller)) = (problem.is_unknown_keyspace(), head.extensions.get::<Caller>()) else {
             return problem;
         };
@@ -259,7 +259,7 @@ impl Rest {
         if names().any(|name| name.as_bytes() == keyspace) && !self.entrance.allows(caller, action) {
             return Problem::not_allowed(&caller.name, action);
         }
-        let is_readable = |name: &&str| self.entrance.allows(caller, Action::Read(name.as_bytes()));
+        let is_readable = |name: &&str| self.entrance.allows(caller, GuardedAction::Read(name.as_bytes()));
         problem.with_keyspaces(&names().filter(is_readable).collect::<Vec<_>>())
     }
 }

@@ -8,7 +8,7 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{BadInput, Changed, Context, Error, Refusal};
-use rondo_protocol::access::{Action, LoginError};
+use rondo_protocol::access::{GuardedAction, LoginError};
 use serde_json::{Value, json};
 
 use crate::cli::text::context_text;
@@ -93,11 +93,11 @@ impl Problem {
     }
 
     /// The error response for a user who lacks the right for `action`.
-    pub(super) fn not_allowed(user: &str, action: Action<'_>) -> Problem {
+    pub(super) fn not_allowed(user: &str, action: GuardedAction<'_>) -> Problem {
         let (verb, option, keyspace) = match action {
-            Action::Read(keyspace) => ("read", "--read", keyspace),
-            Action::Write(keyspace) => ("write", "--write", keyspace),
-            Action::Monitor | Action::Administer => ("administer", "--admin", &b""[..]),
+            GuardedAction::Read(keyspace) => ("read", "--read", keyspace),
+            GuardedAction::Write(keyspace) => ("write", "--write", keyspace),
+            GuardedAction::Monitor | GuardedAction::Administer => ("administer", "--admin", &b""[..]),
         };
         let keyspace = String::from_utf8_lossy(keyspace);
         let detail = format!(

@@ -12,7 +12,7 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use futures_lite::{Stream, stream};
 use rondo_client::{Client, Error, Feed, FeedCursor, FeedEvent, FeedWanted, Get, Options, Watch, WatchEvent};
-use rondo_protocol::access::Action as Right;
+use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
@@ -131,7 +131,7 @@ impl Subscription {
         next.or_else(|error| match &self.source {
             _ if error.is_retryable() => Ok(Update::Stalled(Problem::of_read(&error))),
             UpdateSource::Feed(feed) if feed.cursor_error().is_some() => Err(bad_cursor(&error)),
-            _ => Err(self.rest.explain(Problem::of_read(&error), &self.head, Right::Read(&self.keyspace))),
+            _ => Err(self.rest.explain(Problem::of_read(&error), &self.head, GuardedAction::Read(&self.keyspace))),
         })
     }
 

@@ -14,7 +14,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rondo_protocol::access::{ANONYMOUS, Access, Action, Entrance, LoginError, Principal};
+use rondo_protocol::access::{ANONYMOUS, Access, Entrance, GuardedAction, LoginError, Principal};
 use rondo_shards::{AnonymousClients, Node, NodeConfig, ServerCertificate, stored_access};
 
 use super::OwnNames;
@@ -167,7 +167,7 @@ impl HttpEntrance {
         self.refused.log(is_known.then_some(name), arrival_of(head), why);
     }
 
-    pub(crate) fn allows(&self, caller: &Caller, action: Action<'_>) -> bool {
+    pub(crate) fn allows(&self, caller: &Caller, action: GuardedAction<'_>) -> bool {
         caller.principal.is_none_or(|principal| self.with_access(|access| access.allows(principal, action)))
     }
 

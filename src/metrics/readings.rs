@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rondo_client::Error;
 use rondo_protocol::cluster::gossip::Standing;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_shards::{Histogram, KeyspaceAnswers, Outcome, PeerReport, RequestKind};
+use rondo_shards::{AnswerOutcome, Histogram, KeyspaceAnswers, PeerReport, RequestKind};
 use rondo_storage::catalogue::KeyspaceCount;
 
 use super::Scrape;
@@ -16,7 +16,7 @@ pub(super) fn requests(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
     const OPERATIONS: [RequestKind; 3] = [RequestKind::Get, RequestKind::Put, RequestKind::Delete];
     each_keyspace(scrape, |shard, KeyspaceAnswers { name, requests, .. }| {
         for operation in OPERATIONS {
-            for outcome in Outcome::ALL {
+            for outcome in AnswerOutcome::ALL {
                 let count = requests[operation as usize][outcome as usize];
                 samples.add(&[&shard, name, &operation.word(), &outcome_word(outcome)], count);
             }
@@ -98,12 +98,12 @@ pub(super) fn get(count: &AtomicU64) -> f64 {
     count.load(Ordering::Relaxed) as f64
 }
 
-fn outcome_word(outcome: Outcome) -> &'static str {
+fn outcome_word(outcome: AnswerOutcome) -> &'static str {
     match outcome {
-        Outcome::Done => "done",
-        Outcome::Invalid => "invalid",
-        Outcome::Refused => "refused",
-        Outcome::Unknown => "unknown",
+        AnswerOutcome::Done => "done",
+        AnswerOutcome::Invalid => "invalid",
+        AnswerOutcome::Refused => "refused",
+        AnswerOutcome::Unknown => "unknown",
     }
 }
 

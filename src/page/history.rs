@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use rondo_shards::{Histogram, NodeStatus, Outcome, RequestKind, ShardStatus};
+use rondo_shards::{AnswerOutcome, Histogram, NodeStatus, RequestKind, ShardStatus};
 
 use crate::limits::HISTORY_SAMPLES_MAX;
 use crate::metrics::ShardThread;
@@ -102,7 +102,7 @@ impl Counted {
                     // of them.
                     RequestKind::Batch => {}
                 }
-                self.failed += requests[Outcome::Refused as usize] + requests[Outcome::Unknown as usize];
+                self.failed += requests[AnswerOutcome::Refused as usize] + requests[AnswerOutcome::Unknown as usize];
             }
         }
         self.reads + self.writes - before

@@ -99,7 +99,8 @@ impl<T> Session<T> {
         client_name: &str,
         out: &mut Vec<u8>,
     ) -> Session<T> {
-        let login = login.user().map(|(user, password)| hello::Login { user: user.into(), password: password.into() });
+        let login =
+            login.user().map(|(user, password)| hello::HelloLogin { user: user.into(), password: password.into() });
         ClientHello { login, ..ClientHello::new(client_name, shard) }.encode(OWN_ID, out);
         let in_flight_max = in_flight_max.clamp(1, IN_FLIGHT_MAX);
         Session {

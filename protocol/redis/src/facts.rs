@@ -27,13 +27,13 @@ pub struct NodeFacts {
     pub databases: Vec<u8>,
     /// The nodes announced to cluster clients, if cluster mode is enabled.
     pub cluster: Arc<ClusterNodes>,
-    pub state: Arc<NodeState>,
+    pub state: Arc<NodeSnapshot>,
 }
 
 /// A recent snapshot of the node's state, summed over all shards. The connection and byte counts include all protocols,
 /// not only Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct NodeState {
+pub struct NodeSnapshot {
     /// Whether the node refuses writes, because it has a problem that stops them or can reach too few replicas.
     pub refuses_writes: bool,
     pub connected_clients: usize,

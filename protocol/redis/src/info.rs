@@ -4,7 +4,7 @@ use core::fmt::Write;
 
 use crate::arguments::Arguments;
 use crate::commands::{COMMANDS, CommandError, CommandInfo, CommandKind, find};
-use crate::facts::{ClientFacts, NodeFacts, NodeState};
+use crate::facts::{ClientFacts, NodeFacts, NodeSnapshot};
 use crate::glob::matches;
 use crate::reply::Reply;
 use crate::slots::SLOTS;
@@ -29,7 +29,7 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
         uptime / 86_400,
     );
     let cluster = format!("cluster_enabled:{}\r\n", u8::from(node.rules.is_cluster));
-    let NodeState {
+    let NodeSnapshot {
         connected_clients,
         resident_bytes,
         connections_opened,

@@ -42,9 +42,9 @@ mod subscriptions;
 
 pub use arguments::Arguments;
 pub use cluster::{ClusterNode, ClusterNodes};
-pub use commands::{CommandError, Flushed, Hello, Joined, KeyAccess, KeyList, KeyRequest, ListReply, Login};
+pub use commands::{CommandError, Flushed, Hello, Joined, KeyAccess, KeyList, KeyRequest, ListReply, RedisCredentials};
 pub use expiry::{Lifetimes, Moment, TimeUnit};
-pub use facts::{ClientFacts, DatabaseKeys, NodeFacts, NodeState, RedisRules, database_of};
+pub use facts::{ClientFacts, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
 pub use glob::{matches, prefix};
 pub use hash::{HashCommand, hash_of, value_of_hash};
 pub use key_command::{ExpireCondition, KeyCommand, Set, SetCondition, SetReply};
@@ -53,5 +53,5 @@ pub use parser::{Parser, ProtocolError, read_get};
 pub use random_fields::RandomFields;
 pub use reply::{Protocol, Reply};
 pub use script::{Script, ScriptKey, ScriptSource, ScriptTask, ScriptTransaction};
-pub use session::{Queued, Session, Step, Transaction, TransactionScope, Watch};
+pub use session::{Queued, RespSession, Step, Transaction, TransactionScope, WatchState};
 pub use stored::{encode_string, text_of};

@@ -21,11 +21,11 @@ use crate::subscriptions::Subscriptions;
 use client::check_name;
 pub use step::{Queued, Step};
 pub use transaction::{Transaction, TransactionScope};
-pub use watch::Watch;
+pub use watch::WatchState;
 
 /// The state of one connection.
 #[derive(Clone, Debug)]
-pub struct Session {
+pub struct RespSession {
     facts: ClientFacts,
     protocol: Protocol,
     keyspace: Arc<str>,
@@ -37,14 +37,14 @@ pub struct Session {
     /// The client has not logged in: only `AUTH`, `HELLO`, `QUIT` and `RESET` are allowed.
     needs_login: bool,
     transaction: Option<Box<Transaction>>,
-    watch: Watch,
+    watch: WatchState,
     subscriptions: Subscriptions,
 }
 
-impl Session {
+impl RespSession {
     /// Creates the session of a new connection. If `is_closed` is true, the client must log in first.
-    pub fn new(facts: ClientFacts, is_closed: bool) -> Session {
-        Session {
+    pub fn new(facts: ClientFacts, is_closed: bool) -> RespSession {
+        RespSession {
             facts,
             protocol: Protocol::Resp2,
             keyspace: database(0),
@@ -53,7 +53,7 @@ impl Session {
             is_closed,
             needs_login: is_closed,
             transaction: None,
-            watch: Watch::Nothing,
+            watch: WatchState::Nothing,
             subscriptions: Subscriptions::default(),
         }
     }
@@ -81,7 +81,7 @@ impl Session {
     }
 
     /// Returns true if a read command would run immediately: the client needs no login, and is neither in a transaction
-    /// nor in subscriber mode. The caller can then answer a read without calling [`Session::handle`].
+    /// nor in subscriber mode. The caller can then answer a read without calling [`RespSession::handle`].
     pub fn takes_plain_reads(&self) -> bool {
         !self.needs_login && self.transaction.is_none() && !self.is_subscriber()
     }
@@ -125,7 +125,7 @@ impl Session {
                 Err(CommandError::NOT_LOGGED_IN)
             }
             Err(error) if arguments.is(0, "EXEC") => {
-                (self.transaction, self.watch) = (None, Watch::Nothing);
+                (self.transaction, self.watch) = (None, WatchState::Nothing);
                 let why = error.to_string().replacen("ERR ", "", 1);
                 Err(CommandError::new(format!("EXECABORT Transaction discarded because of: {why}")))
             }
@@ -163,11 +163,11 @@ impl Session {
     }
 
     pub fn is_watching(&self) -> bool {
-        self.watch != Watch::Nothing
+        self.watch != WatchState::Nothing
     }
 
     /// The `WATCH` state, on which the next `EXEC` depends.
-    pub fn watch(&mut self) -> &mut Watch {
+    pub fn watch(&mut self) -> &mut WatchState {
         &mut self.watch
     }
 
@@ -218,7 +218,7 @@ impl Session {
             }
             ConnectionCommand::Reset => {
                 reply.simple("RESET");
-                *self = Session::new(self.facts, self.is_closed);
+                *self = RespSession::new(self.facts, self.is_closed);
                 return Ok(Step::Reset);
             }
             ConnectionCommand::Time => info::time(moment.now, &mut reply),
@@ -279,13 +279,13 @@ impl Session {
             }
             ConnectionCommand::Discard => {
                 self.transaction.take().ok_or(CommandError::DISCARD_WITHOUT_MULTI)?;
-                self.watch = Watch::Nothing;
+                self.watch = WatchState::Nothing;
                 reply.ok();
             }
             ConnectionCommand::Watch(keys) => return Ok(Step::Watch(keys)),
             ConnectionCommand::Subscribe(subscription) => self.subscriptions.change(&subscription, &mut reply)?,
             ConnectionCommand::Unwatch => {
-                self.watch = Watch::Nothing;
+                self.watch = WatchState::Nothing;
                 reply.ok();
             }
         }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rondo_redis::{
     Arguments, ClientFacts, ClusterNode, ClusterNodes, DatabaseKeys, KeyCommand, KeyRequest, KeyState, Lifetimes,
-    Moment, NodeFacts, NodeState, Parser, Protocol, RedisRules, Reply, Session, Step, database_of,
+    Moment, NodeFacts, NodeSnapshot, Parser, Protocol, RedisRules, Reply, RespSession, Step, database_of,
 };
 
 /// A node with one client.
 struct Client {
-    session: Session,
+    session: RespSession,
     keys: BTreeMap<Bytes, KeyState>,
     moment: Moment,
     node: NodeFacts,
@@ -22,7 +22,7 @@ impl Client {
         let address = ([127, 0, 0, 1], 6379).into();
         let facts = ClientFacts { id: 7, from: address, to: address, since: 0 };
         Client {
-            session: Session::new(facts, false),
+            session: RespSession::new(facts, false),
             keys: BTreeMap::new(),
             moment: Moment { now: 1_000_000, ..Moment::default() },
             node: NodeFacts { version: "0", ..NodeFacts::default() },
@@ -311,7 +311,7 @@ fn cluster_clients_are_told_which_node_has_which_slots() {
 fn a_client_that_must_log_in_may_do_nothing_else() {
     let mut client = Client::new();
     let address = ([127, 0, 0, 1], 6379).into();
-    client.session = Session::new(ClientFacts { id: 1, from: address, to: address, since: 0 }, true);
+    client.session = RespSession::new(ClientFacts { id: 1, from: address, to: address, since: 0 }, true);
     for line in ["GET a", "PING", "NONSENSE", "MULTI", "SELECT 1", "COMMAND", "CLIENT ID"] {
         assert_eq!(client.ask(line), "-NOAUTH Authentication required.", "{line}");
     }
@@ -415,14 +415,14 @@ fn a_sentinel_names_its_node_by_all_names_as_long_as_it_takes_writes() {
     assert_eq!(client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME any"), "*2 $10 n1.example $4 6380");
     let masters = client.ask("SENTINEL MASTERS");
     assert!(masters.contains("name $4 shop $2 ip $10 n1.example") && masters.matches("flags $6 master").count() == 2);
-    client.node.state = Arc::new(NodeState { refuses_writes: true, ..NodeState::default() });
+    client.node.state = Arc::new(NodeSnapshot { refuses_writes: true, ..NodeSnapshot::default() });
     assert_eq!(client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME any"), "*-1");
     assert_eq!(client.ask("SENTINEL MASTERS").matches("s_down").count(), 2);
 }
 
 #[test]
 fn info_lists_each_database_that_exists() {
-    let (mut client, mut state) = (Client::new(), NodeState::default());
+    let (mut client, mut state) = (Client::new(), NodeSnapshot::default());
     state.databases[3] = DatabaseKeys { keys: 7, expiring: 2 };
     (client.node.databases, client.node.state) = (vec![0, 3], Arc::new(state));
     let info = client.ask("INFO keyspace");

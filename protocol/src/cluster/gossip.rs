@@ -24,7 +24,7 @@ use crate::limits::{
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::view::ClusterView;
-use crate::wire::gossip::{GossipMessage, MemberIndex, News, NodeState, Version};
+use crate::wire::gossip::{GossipMessage, GossipVersion, MemberIndex, News, NodeState};
 
 mod suspects;
 #[cfg(test)]
@@ -56,7 +56,7 @@ pub struct Gossip {
 #[derive(Clone, Debug)]
 struct Member {
     node: NodeId,
-    version: Version,
+    version: GossipVersion,
     heard: Option<Heard>,
 }
 
@@ -72,7 +72,7 @@ impl Gossip {
     /// Creates a gossip state without any status reports. `seed` seeds the random choice of peers, and should differ
     /// from node to node. `first` is the version number of this node's first report. It should exceed all versions used
     /// before a restart, so that peers accept the report as new.
-    pub fn new(view: &ClusterView, seed: u64, first: Version, now: Instant) -> Gossip {
+    pub fn new(view: &ClusterView, seed: u64, first: GossipVersion, now: Instant) -> Gossip {
         let mut gossip = Gossip {
             epoch: 0,
             members: Vec::new(),
@@ -93,7 +93,7 @@ impl Gossip {
 
     pub fn adopt(&mut self, view: &ClusterView) {
         let mut known: BTreeMap<_, _> = self.members.drain(..).map(|member| (member.node, member)).collect();
-        let stranger = |node| Member { node, version: Version::NONE, heard: None };
+        let stranger = |node| Member { node, version: GossipVersion::NONE, heard: None };
         let ids = view.ring.nodes().iter().map(|node| node.id);
         self.members = ids.map(|node| known.remove(&node).unwrap_or_else(|| stranger(node))).collect();
         self.places = self.members.iter().enumerate().map(|(place, member)| (member.node, place)).collect();
@@ -205,7 +205,7 @@ impl Gossip {
         self.note(place, version, Heard { said, state }, is_urgent);
     }
 
-    fn note(&mut self, place: usize, version: Version, heard: Heard, is_urgent: bool) {
+    fn note(&mut self, place: usize, version: GossipVersion, heard: Heard, is_urgent: bool) {
         let member = &mut self.members[place];
         (member.version, member.heard) = (version, Some(heard));
         if is_urgent {
@@ -243,7 +243,7 @@ impl Gossip {
 
     /// Builds the reply to a gossip message: the reports that the sender lacks or wants, and requests for the reports
     /// that this node lacks.
-    fn answer(&mut self, versions: &[Version], wanted: &[MemberIndex], now: Instant) -> GossipMessage {
+    fn answer(&mut self, versions: &[GossipVersion], wanted: &[MemberIndex], now: Instant) -> GossipMessage {
         let mut answer = GossipMessage::default();
         let asked_for = wanted.iter().filter_map(|place| self.news_of(place.0.into(), now));
         answer.news.extend(asked_for.take(GOSSIP_NEWS_MAX));

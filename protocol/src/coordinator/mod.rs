@@ -26,7 +26,7 @@ pub(crate) mod sharing;
 pub(crate) mod wake;
 pub(crate) mod write_back;
 
-use crate::access::Action;
+use crate::access::GuardedAction;
 use crate::deadline::Deadline;
 use crate::event::ClientRequest;
 use crate::limits::{REQUESTS_IN_FLIGHT_MAX, VALUE_BYTES_MAX};
@@ -105,14 +105,16 @@ fn begin_watch_get(
 }
 
 /// The permission that a request needs.
-fn action_of(request: &DataRequest) -> Action<'_> {
+fn action_of(request: &DataRequest) -> GuardedAction<'_> {
     let keyspace = request.key().keyspace();
     match request {
-        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => Action::Read(keyspace),
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => {
+            GuardedAction::Read(keyspace)
+        }
         DataRequest::Put { .. }
         | DataRequest::Delete { .. }
         | DataRequest::Change { .. }
-        | DataRequest::Edit { .. } => Action::Write(keyspace),
+        | DataRequest::Edit { .. } => GuardedAction::Write(keyspace),
     }
 }
 

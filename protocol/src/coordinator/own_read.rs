@@ -31,7 +31,7 @@
 //! The comparison with a `Plan` also asserts 4 and 6 for gets. The driver's `present_copy` asserts 3 and 5.
 
 use super::plan::{Access, Plan, deadline, level, wants_majority};
-use crate::access::{Action, Principal};
+use crate::access::{GuardedAction, Principal};
 use crate::node::PeerShard;
 use crate::now::Now;
 use crate::object::EncodedObject;
@@ -57,7 +57,7 @@ impl ShardCore {
         options: RequestOptions,
     ) -> Option<Receipt> {
         let state = self.state();
-        if state.is_stopping || !state.view.access.allows(principal, Action::Read(key.keyspace())) {
+        if state.is_stopping || !state.view.access.allows(principal, GuardedAction::Read(key.keyspace())) {
             return None;
         }
         let (keyspace, group) = state.place(key)?;

@@ -24,7 +24,7 @@ pub use messages::{AgreementMessage, DurableState, TopologyBallot, TopologyVote}
 
 use super::change::is_decided_by_members;
 use super::readmission::readmission_epoch;
-use super::{Change, ChangeError, Member, Topology, Voters};
+use super::{ChangeError, Member, Topology, TopologyChange, Voters};
 use crate::limits::{
     AGREE_AGAIN_AFTER, AGREE_ANSWERS_MAX, AGREE_PAUSE_MAX, AGREE_WITHIN, EPOCH_MAX, TOPOLOGY_ASK_AGAIN_AFTER,
     TOPOLOGY_TOLD_MAX,
@@ -95,7 +95,7 @@ pub struct Agreement {
 #[derive(Debug)]
 struct PendingChange {
     id: u64,
-    change: Change,
+    change: TopologyChange,
     until: Instant,
 }
 
@@ -163,7 +163,7 @@ impl Agreement {
     }
 
     /// Requests a change. Its outcome is reported under `id`.
-    pub fn request(&mut self, id: u64, change: Change, now: Instant, actions: &mut Vec<AgreementAction>) {
+    pub fn request(&mut self, id: u64, change: TopologyChange, now: Instant, actions: &mut Vec<AgreementAction>) {
         // Changes that all members vote on go first in the queue, because changes that need the keepers (the regular
         // voters) might never complete.
         let waits_for_keepers = |pending: &PendingChange| pending.change.by() == Voters::Keepers;
@@ -455,14 +455,14 @@ impl Agreement {
         let known = &self.durable_state.topology;
         let has_missed_some = known.epoch + 1 < topology.epoch;
         let joining = self.pending.iter().filter_map(|pending| match &pending.change {
-            Change::Join(member) => Some(&member.name),
+            TopologyChange::Join(member) => Some(&member.name),
             _ => None,
         });
         let may_have_gone =
             |name: &&String| topology.named(name).is_none() && (has_missed_some || known.named(name).is_some());
         let gone: Vec<String> = joining.filter(may_have_gone).cloned().collect();
         self.give_up_wishes(
-            |pending| matches!(&pending.change, Change::Join(member) if gone.contains(&member.name)),
+            |pending| matches!(&pending.change, TopologyChange::Join(member) if gone.contains(&member.name)),
             actions,
         );
         let (epoch, proposal) = (topology.epoch, self.proposal.take());

@@ -21,7 +21,7 @@ use crate::wire::request::Level;
 
 /// A topology change that an operator or a member requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Change {
+pub enum TopologyChange {
     /// Adds a member that owns nothing yet, or gives an existing member a new data directory or address. To replace the
     /// directory, [`Member::since`] must match the member's current entry.
     Join(Member),
@@ -204,11 +204,11 @@ pub enum ChangeError {
     Ring(#[from] RingError),
 }
 
-impl Change {
+impl TopologyChange {
     pub(super) fn by(&self) -> Voters {
         match self {
-            Change::GiveUp { by, .. } => *by,
-            Change::Readmit { .. } | Change::EndRecovery { .. } => Voters::Members,
+            TopologyChange::GiveUp { by, .. } => *by,
+            TopologyChange::Readmit { .. } | TopologyChange::EndRecovery { .. } => Voters::Members,
             _ => Voters::Keepers,
         }
     }
@@ -219,17 +219,17 @@ impl Topology {
     ///
     /// # Errors
     /// The change is not possible in this epoch.
-    pub fn amended(&self, change: &Change) -> Result<Topology, ChangeError> {
+    pub fn amended(&self, change: &TopologyChange) -> Result<Topology, ChangeError> {
         let mut topology = self.clone();
         topology.epoch += 1;
         match change {
-            Change::Join(member) => topology.join(member)?,
-            Change::Begin { epoch, goal } => {
+            TopologyChange::Join(member) => topology.join(member)?,
+            TopologyChange::Begin { epoch, goal } => {
                 check_plan(*epoch, self.epoch)?;
                 topology.set_out(goal.clone())?;
                 self.next.as_ref().or(topology.next.as_ref()).ok_or(ChangeError::NothingMoves)?;
             }
-            Change::Finish { epoch } => {
+            TopologyChange::Finish { epoch } => {
                 check_plan(*epoch, self.epoch)?;
                 let mut goal = topology.next.take().ok_or(ChangeError::NothingMoves)?;
                 topology.owners = goal.steps.remove(0);
@@ -241,36 +241,36 @@ impl Topology {
                     topology.next = Some(goal);
                 }
             }
-            Change::Abort => drop(topology.next.take().ok_or(ChangeError::NothingMoves)?),
-            Change::Remove { name } => topology.remove(name)?,
-            Change::GiveUp { disks, writes_off, by } => topology.give_up(disks, *writes_off, *by)?,
-            Change::Readmit { copies } => topology.readmit(copies)?,
-            Change::EndRecovery { epoch } => {
+            TopologyChange::Abort => drop(topology.next.take().ok_or(ChangeError::NothingMoves)?),
+            TopologyChange::Remove { name } => topology.remove(name)?,
+            TopologyChange::GiveUp { disks, writes_off, by } => topology.give_up(disks, *writes_off, *by)?,
+            TopologyChange::Readmit { copies } => topology.readmit(copies)?,
+            TopologyChange::EndRecovery { epoch } => {
                 if !is_decided_by_members(*epoch, self.epoch) {
                     return Err(ChangeError::OldPlan { planned: *epoch, found: self.epoch });
                 }
                 topology.epoch = *epoch;
             }
-            Change::CreateKeyspace(keyspace) => topology.create(keyspace)?,
-            Change::AlterKeyspace { known, wanted } => topology.alter(known, wanted)?,
-            Change::DropKeyspace { name } => topology.drop_keyspace(name)?,
-            Change::FreeNames { epoch } => {
+            TopologyChange::CreateKeyspace(keyspace) => topology.create(keyspace)?,
+            TopologyChange::AlterKeyspace { known, wanted } => topology.alter(known, wanted)?,
+            TopologyChange::DropKeyspace { name } => topology.drop_keyspace(name)?,
+            TopologyChange::FreeNames { epoch } => {
                 check_plan(*epoch, self.epoch)?;
                 topology.dropped.clear();
             }
-            Change::Sweep { epoch, time } => {
+            TopologyChange::Sweep { epoch, time } => {
                 check_plan(*epoch, self.epoch)?;
                 if self.next.is_some() {
                     return Err(ChangeError::KeysMove);
                 }
                 topology.sweeps = self.sweeps.with(topology.epoch, *time);
             }
-            Change::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
-            Change::SetBackups(schedule) => topology.backups.clone_from(schedule),
+            TopologyChange::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
+            TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
         }
         debug_assert!(
             topology.sweeps == self.sweeps
-                || self.next.is_none() && matches!(change, Change::Sweep { epoch, .. } if *epoch == self.epoch),
+                || self.next.is_none() && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),
             "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a ring change"
         );
         // The members must not agree on a topology without a valid ring.

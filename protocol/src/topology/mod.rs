@@ -18,7 +18,7 @@ pub use agreement::{
 };
 pub use availability::{Availability, RefusedDefault};
 pub use backups::{BackupAge, BackupSchedule, ClusterSettings};
-pub use change::{Change, ChangeError, Voters};
+pub use change::{ChangeError, TopologyChange, Voters};
 pub use goal::Goal;
 pub use sweeps::{Sweep, Sweeps};
 

@@ -63,7 +63,7 @@ fn a_keyspace_says_how_long_values_stay_and_how_long_they_may() {
     ] {
         assert_eq!(of(ttl, ttl_max).lifetime(asked), stays, "{ttl:?} {ttl_max:?} {asked:?}");
     }
-    let bad = Change::CreateKeyspace(of(Some(day), Some(hour)));
+    let bad = TopologyChange::CreateKeyspace(of(Some(day), Some(hour)));
     assert_eq!(founded(1).amended(&bad), Err(ChangeError::BadTtl { ttl: day, ttl_max: hour }));
 }
 
@@ -148,7 +148,7 @@ impl World {
         for step in 0..4000 {
             if step % 200 == 0 {
                 let node = world.draw(world.nodes.len() as u64) as usize;
-                let change = Change::CreateKeyspace(keyspace(&format!("k{step}")));
+                let change = TopologyChange::CreateKeyspace(keyspace(&format!("k{step}")));
                 world.act(node, |agreement, now, actions| agreement.request(step, change, now, actions));
             }
             world.step();
@@ -240,7 +240,7 @@ fn the_latest_ballots_there_are_neither_pile_up_nor_end_all_changes() {
         .count();
     assert_eq!(answers, AGREE_ANSWERS_MAX);
     actions.clear();
-    keeper.request(1, Change::CreateKeyspace(keyspace("more")), Instant(2), &mut actions);
+    keeper.request(1, TopologyChange::CreateKeyspace(keyspace("more")), Instant(2), &mut actions);
     assert!(matches!(actions[..], [AgreementAction::Send(_, AgreementMessage::Prepare { .. }), ..]), "{actions:?}");
 }
 
@@ -251,7 +251,7 @@ fn an_epoch_behind_which_there_is_none_is_not_believed() {
     let last = Topology { epoch: u64::MAX, ..founded(3) };
     keeper.on_message(World::id(1), AgreementMessage::Decided { topology: last }, Instant(1), &mut actions);
     assert!(actions.is_empty(), "{actions:?}");
-    keeper.request(1, Change::CreateKeyspace(keyspace("more")), Instant(2), &mut actions);
+    keeper.request(1, TopologyChange::CreateKeyspace(keyspace("more")), Instant(2), &mut actions);
     assert!(
         matches!(actions[..], [AgreementAction::Send(_, AgreementMessage::Prepare { epoch: 2, .. }), ..]),
         "{actions:?}"
@@ -281,23 +281,23 @@ fn a_member_comes_takes_over_and_goes_again() {
         let steps = topology.plan(&goal).steps;
         Goal { steps: vec![steps.last().expect("something moves").clone()], ..goal }
     };
-    let joined = start.amended(&Change::Join(member(0))).expect("a member more");
+    let joined = start.amended(&TopologyChange::Join(member(0))).expect("a member more");
     assert_eq!(joined.owners.iter().filter(|owner| **owner == 0).count(), 0);
     assert_eq!(joined.view(member(1).id()).expect("a view").ring.preference_list(crate::ring::VNode(0)).len(), 3);
-    assert!(matches!(joined.amended(&Change::Join(member(0))), Err(ChangeError::MemberExists { .. })));
-    let begin = Change::Begin { epoch: joined.epoch, goal: goal(&joined, &[1; 4]) };
+    assert!(matches!(joined.amended(&TopologyChange::Join(member(0))), Err(ChangeError::MemberExists { .. })));
+    let begin = TopologyChange::Begin { epoch: joined.epoch, goal: goal(&joined, &[1; 4]) };
     let moving = joined.amended(&begin).expect("it begins");
     assert!(matches!(moving.amended(&begin), Err(ChangeError::OldPlan { .. })));
-    let stayed = moving.amended(&Change::Abort).expect("it ends");
+    let stayed = moving.amended(&TopologyChange::Abort).expect("it ends");
     assert_eq!((stayed.owners, stayed.next), (joined.owners.clone(), None));
-    let grown = moving.amended(&Change::Finish { epoch: moving.epoch }).expect("it ends");
+    let grown = moving.amended(&TopologyChange::Finish { epoch: moving.epoch }).expect("it ends");
     let name = || "n0".to_owned();
-    assert!(matches!(grown.amended(&Change::Remove { name: name() }), Err(ChangeError::OwnsKeys { .. })));
-    let begin = Change::Begin { epoch: grown.epoch, goal: goal(&grown, &[0, 1, 1, 1]) };
+    assert!(matches!(grown.amended(&TopologyChange::Remove { name: name() }), Err(ChangeError::OwnsKeys { .. })));
+    let begin = TopologyChange::Begin { epoch: grown.epoch, goal: goal(&grown, &[0, 1, 1, 1]) };
     let leaving = grown.amended(&begin).expect("it begins");
-    let left = leaving.amended(&Change::Finish { epoch: leaving.epoch }).expect("it ends");
+    let left = leaving.amended(&TopologyChange::Finish { epoch: leaving.epoch }).expect("it ends");
     assert_eq!(left.member(member(0).id()).expect("still there").weight, 0);
-    let alone = left.amended(&Change::Remove { name: name() }).expect("it goes");
+    let alone = left.amended(&TopologyChange::Remove { name: name() }).expect("it goes");
     assert_eq!((alone.members.len(), alone.owners.iter().max()), (3, Some(&2)));
 }
 
@@ -305,9 +305,9 @@ fn a_member_comes_takes_over_and_goes_again() {
 fn a_pending_join_does_not_bring_back_a_member_that_has_left_meanwhile() {
     let durable_state = DurableState::new(1, "n1", founded(3));
     let (mut agreement, mut actions) = (Agreement::new(World::id(0), 1, durable_state), Vec::new());
-    agreement.request(1, Change::Join(member(4)), Instant(1), &mut actions);
-    let joined = founded(3).amended(&Change::Join(member(4))).expect("a member more");
-    let gone = joined.amended(&Change::Remove { name: "n4".to_owned() }).expect("it owns nothing");
+    agreement.request(1, TopologyChange::Join(member(4)), Instant(1), &mut actions);
+    let joined = founded(3).amended(&TopologyChange::Join(member(4))).expect("a member more");
+    let gone = joined.amended(&TopologyChange::Remove { name: "n4".to_owned() }).expect("it owns nothing");
     agreement.on_message(World::id(1), AgreementMessage::Decided { topology: gone }, Instant(2), &mut actions);
     assert!(!agreement.is_busy());
     assert!(
@@ -319,8 +319,9 @@ fn a_pending_join_does_not_bring_back_a_member_that_has_left_meanwhile() {
 #[test]
 fn a_wish_that_comes_late_gives_no_place_back_to_a_lost_disk() {
     let start = founded(3);
-    let with_disk =
-        |disk, topology: &Topology| Change::Join(Member { disk, ..topology.named("n1").expect("a member").clone() });
+    let with_disk = |disk, topology: &Topology| {
+        TopologyChange::Join(Member { disk, ..topology.named("n1").expect("a member").clone() })
+    };
     let (second, third) = (with_disk(1002, &start), with_disk(1003, &start));
     let topology = start.amended(&third).expect("its first disk was lost, and the second one at once");
     assert!(matches!(topology.amended(&second), Err(ChangeError::TakenBefore { .. })));
@@ -331,7 +332,7 @@ fn a_wish_that_comes_late_gives_no_place_back_to_a_lost_disk() {
 #[test]
 fn another_n_is_a_change_of_the_ring_and_others_amend_it() {
     let known = |topology: &Topology| topology.keyspaces[0].replicas;
-    let altered = |topology: &Topology, replicas| Change::AlterKeyspace {
+    let altered = |topology: &Topology, replicas| TopologyChange::AlterKeyspace {
         known: topology.keyspace("default").expect("it is there"),
         wanted: Keyspace { replicas, ..keyspace("default") },
     };
@@ -348,14 +349,14 @@ fn another_n_is_a_change_of_the_ring_and_others_amend_it() {
     let mut goal = growing.goal();
     goal.weights[0] = 0;
     let steps = growing.plan(&goal).steps;
-    let begin = Change::Begin { epoch: growing.epoch, goal: Goal { steps, ..goal } };
+    let begin = TopologyChange::Begin { epoch: growing.epoch, goal: Goal { steps, ..goal } };
     let mut both = growing.amended(&begin).expect("it begins");
     while both.next.is_some() {
-        both = both.amended(&Change::Finish { epoch: both.epoch }).expect("it ends");
+        both = both.amended(&TopologyChange::Finish { epoch: both.epoch }).expect("it ends");
     }
     assert_eq!((known(&both), both.members[0].weight), (5, 0));
 
-    let stayed = growing.amended(&Change::Abort).expect("it ends");
+    let stayed = growing.amended(&TopologyChange::Abort).expect("it ends");
     assert_eq!((known(&stayed), stayed.next), (3, None));
     assert_eq!(growing.amended(&altered(&growing, 3)).expect("as it was").next, None);
 }
@@ -366,12 +367,12 @@ fn a_keyspace_has_as_many_replicas_as_its_requests_wait_for() {
     let topology = founded(3);
     let refused = |wanted| {
         let known = topology.keyspace("default").expect("it is there");
-        topology.amended(&Change::AlterKeyspace { known, wanted }).expect_err("it makes no sense")
+        topology.amended(&TopologyChange::AlterKeyspace { known, wanted }).expect_err("it makes no sense")
     };
     assert!(matches!(refused(waits(4, 5)), ChangeError::BadLevel { replicas: 3, .. }), "it has three yet");
     assert!(matches!(refused(waits(2, 1)), ChangeError::BadLevel { replicas: 1, .. }));
     assert!(matches!(refused(waits(1, 17)), ChangeError::BadReplicas { .. }));
-    let twin = Change::CreateKeyspace(keyspace("default"));
+    let twin = TopologyChange::CreateKeyspace(keyspace("default"));
     assert!(matches!(topology.amended(&twin), Err(ChangeError::KeyspaceExists { .. })));
     let policy = ConflictPolicy::Register;
     assert!(matches!(refused(Keyspace { policy, ..keyspace("default") }), ChangeError::FixedPolicy));
@@ -379,7 +380,8 @@ fn a_keyspace_has_as_many_replicas_as_its_requests_wait_for() {
 
 #[test]
 fn a_replacement_gets_the_vnodes_of_its_predecessor_and_no_others() {
-    let topology = founded(4).amended(&Change::Join(Member { rack: "r1".to_owned(), ..member(5) })).expect("it joins");
+    let topology =
+        founded(4).amended(&TopologyChange::Join(Member { rack: "r1".to_owned(), ..member(5) })).expect("it joins");
     let goal = topology.replaced("n4", "n5").expect("n4 is of its rack");
     let moves = topology.moves(&goal).expect("a ring");
     let kept = topology.view(member(1).id()).expect("a view").ring.shares(3)[3].held;
@@ -388,7 +390,7 @@ fn a_replacement_gets_the_vnodes_of_its_predecessor_and_no_others() {
     assert!(matches!(topology.replaced("n5", "n4"), Err(ChangeError::KeepsKeys { .. })));
     assert!(matches!(topology.replaced("n4", "n9"), Err(ChangeError::UnknownMember { .. })));
     let goal = Goal { weights: vec![0; 5], ..topology.goal() };
-    let nobody = Change::Begin { epoch: topology.epoch, goal };
+    let nobody = TopologyChange::Begin { epoch: topology.epoch, goal };
     assert!(matches!(topology.amended(&nobody), Err(ChangeError::NobodyKeeps)));
 }
 
@@ -406,11 +408,11 @@ fn recover(seed: u64) -> World {
         let is_over = world.adopted.keys().any(|epoch| RECOVERY_EPOCHS <= *epoch);
         if step % 150 == 0 {
             let node = if returns < step && !is_over { 0 } else { world.draw(members) as usize };
-            let change = Change::CreateKeyspace(keyspace(&format!("k{step}")));
+            let change = TopologyChange::CreateKeyspace(keyspace(&format!("k{step}")));
             world.act(node, |agreement, now, actions| agreement.request(step, change, now, actions));
         }
         if step % 700 == 0 && dies < step && !is_over {
-            let change = Change::GiveUp {
+            let change = TopologyChange::GiveUp {
                 disks: vec![member(1).disk, member(2).disk],
                 writes_off: false,
                 by: if members == 4 { Voters::WhoeverIsLeft } else { Voters::Members },
@@ -440,14 +442,14 @@ fn members_go_on_without_their_keepers_and_nothing_decided_is_lost() {
 fn an_unfinished_recovery_does_not_block_other_changes() {
     for seed in 0..40 {
         let mut world = World::new(seed, 5);
-        let change = Change::GiveUp { disks: vec![member(2).disk], writes_off: false, by: Voters::Members };
+        let change = TopologyChange::GiveUp { disks: vec![member(2).disk], writes_off: false, by: Voters::Members };
         world.act(0, |agreement, now, actions| agreement.request(1, change, now, actions));
         (0..world.draw(60)).for_each(|_| world.step());
         world.nodes[0] = None;
         for step in 0..8000 {
             if step % 300 == 0 && step < 5000 {
                 let node = 1 + world.draw(4) as usize;
-                let change = Change::CreateKeyspace(keyspace(&format!("k{step}")));
+                let change = TopologyChange::CreateKeyspace(keyspace(&format!("k{step}")));
                 world.act(node, |agreement, now, actions| agreement.request(step, change, now, actions));
             }
             world.step();
@@ -471,7 +473,7 @@ fn a_lost_keeper_that_still_decides_is_found_out() {
 
 #[test]
 fn what_is_given_up_is_no_keeper_and_stays_away_for_good() {
-    let give_up = |lost: core::ops::Range<usize>, writes_off| Change::GiveUp {
+    let give_up = |lost: core::ops::Range<usize>, writes_off| TopologyChange::GiveUp {
         disks: lost.map(|number| member(number).disk).collect(),
         writes_off,
         by: Voters::Members,
@@ -479,7 +481,7 @@ fn what_is_given_up_is_no_keeper_and_stays_away_for_good() {
     let topology = founded(5).amended(&give_up(1..3, true)).expect("three are left");
     assert_eq!((topology.epoch, topology.keepers().len()), (RECOVERY_EPOCHS, 3));
     assert!(topology.keepers().iter().all(|keeper| ![member(1).id(), member(2).id()].contains(keeper)));
-    let back = topology.amended(&Change::Join(Member { peer_addr: "elsewhere:1".to_owned(), ..member(1) }));
+    let back = topology.amended(&TopologyChange::Join(Member { peer_addr: "elsewhere:1".to_owned(), ..member(1) }));
     assert!(matches!(back, Err(ChangeError::GivenUp { .. })), "{back:?}");
     assert!(matches!(founded(5).amended(&give_up(1..6, false)), Err(ChangeError::NobodyKeeps)));
     assert!(matches!(topology.amended(&give_up(1..3, true)), Err(ChangeError::GivenUpBefore)));
@@ -509,8 +511,9 @@ fn readmit(world: &mut World, node: usize) {
     let known = world.disks[node].topology.clone();
     let copies =
         known.members.iter().zip(&world.disks).filter(|(member, durable_state)| member.disk != durable_state.disk);
-    let change =
-        Change::Readmit { copies: copies.map(|(member, durable_state)| (member.disk, durable_state.disk)).collect() };
+    let change = TopologyChange::Readmit {
+        copies: copies.map(|(member, durable_state)| (member.disk, durable_state.disk)).collect(),
+    };
     world.act(node, |agreement, now, actions| agreement.request(1_000_000, change, now, actions));
 }
 
@@ -523,7 +526,7 @@ fn move_to_other_disks(seed: u64, is_in_place: bool) -> (World, bool) {
     for step in 0..1500 {
         if step % 150 == 0 {
             let node = world.draw(nodes as u64) as usize;
-            let change = Change::CreateKeyspace(keyspace(&format!("k{step}")));
+            let change = TopologyChange::CreateKeyspace(keyspace(&format!("k{step}")));
             world.act(node, |agreement, now, actions| agreement.request(step, change, now, actions));
         }
         world.step();
@@ -541,7 +544,7 @@ fn move_to_other_disks(seed: u64, is_in_place: bool) -> (World, bool) {
             readmit(&mut world, node);
         }
         if step == 14_000 {
-            let change = Change::CreateKeyspace(keyspace("after"));
+            let change = TopologyChange::CreateKeyspace(keyspace("after"));
             world.act(0, |agreement, now, actions| agreement.request(7, change, now, actions));
         }
         world.step();
@@ -574,15 +577,15 @@ fn a_copy_of_a_whole_cluster_at_other_addresses_decides_nothing() {
 #[test]
 fn copies_of_directories_that_were_given_up_get_no_later_epoch_than_the_members() {
     let copies = vec![(member(1).disk, member(1).disk + 1), (member(2).disk, member(2).disk + 1)];
-    let give_up = Change::GiveUp { disks: vec![member(1).disk], writes_off: false, by: Voters::Members };
+    let give_up = TopologyChange::GiveUp { disks: vec![member(1).disk], writes_off: false, by: Voters::Members };
     let start = founded(3);
-    let readmitted = start.amended(&Change::Readmit { copies: copies.clone() }).expect("there are two");
+    let readmitted = start.amended(&TopologyChange::Readmit { copies: copies.clone() }).expect("there are two");
     assert_eq!(readmitted.members[0].disk, member(1).disk + 1);
     let went_on = start.amended(&give_up).expect("two are left");
     assert!(readmitted.epoch < went_on.epoch);
-    let again = went_on.amended(&Change::Readmit { copies }).expect("the second one");
+    let again = went_on.amended(&TopologyChange::Readmit { copies }).expect("the second one");
     assert_eq!(again.members[0].disk, member(1).disk, "what was given up stays so");
-    let nobody = readmitted.amended(&Change::Readmit { copies: vec![(member(1).disk, 7)] });
+    let nobody = readmitted.amended(&TopologyChange::Readmit { copies: vec![(member(1).disk, 7)] });
     assert_eq!(nobody, Err(ChangeError::NobodyToReadmit));
 }
 
@@ -609,14 +612,15 @@ fn with_keys(topology: &Topology) -> Topology {
     let keys = topology.members.iter().map(|member| (member.disk, NodeKey([member.disk as u8; 32]))).collect();
     let (known, mut wanted) = (topology.access.clone(), topology.access.clone());
     wanted.remove("anonymous");
-    topology.amended(&Change::SetAccess { known, wanted, keys }).expect("all keys are named")
+    topology.amended(&TopologyChange::SetAccess { known, wanted, keys }).expect("all keys are named")
 }
 
 #[test]
 fn users_come_with_keys_of_all_members_and_replace_nobody_elses_change() {
     let open = founded(3);
     let (known, wanted) = (Access::default(), Access::closed());
-    let change = |known: &Access, keys| Change::SetAccess { known: known.clone(), wanted: wanted.clone(), keys };
+    let change =
+        |known: &Access, keys| TopologyChange::SetAccess { known: known.clone(), wanted: wanted.clone(), keys };
     let result = open.amended(&change(&known, vec![(open.members[0].disk, NodeKey([1; 32]))]));
     assert!(matches!(result, Err(ChangeError::NoKey { .. })), "{result:?}");
     let closed = with_keys(&open);
@@ -635,14 +639,14 @@ fn users_come_with_keys_of_all_members_and_replace_nobody_elses_change() {
 fn a_member_that_moves_before_it_knows_of_keys_keeps_its_own() {
     let closed = with_keys(&founded(3));
     let moved = Member { peer_addr: "elsewhere:1".to_owned(), key: None, ..closed.members[0].clone() };
-    let after = closed.amended(&Change::Join(moved.clone())).expect("it has moved");
+    let after = closed.amended(&TopologyChange::Join(moved.clone())).expect("it has moved");
     assert_eq!((&after.members[0].peer_addr, after.members[0].key), (&moved.peer_addr, closed.members[0].key));
     let stranger = Member { name: "n9".to_owned(), disk: 99, ..moved };
-    assert!(matches!(closed.amended(&Change::Join(stranger)), Err(ChangeError::NoKey { .. })));
+    assert!(matches!(closed.amended(&TopologyChange::Join(stranger)), Err(ChangeError::NoKey { .. })));
 }
 
 /// Node 4 of a cluster with a user, just after it has learned of its removal, and the topology before that.
-fn removed(pending: Option<Change>) -> (Agreement, Vec<AgreementAction>, Topology) {
+fn removed(pending: Option<TopologyChange>) -> (Agreement, Vec<AgreementAction>, Topology) {
     let mut before = with_keys(&founded(4));
     before.access.set(User {
         name: "ops".to_owned(),
@@ -668,7 +672,7 @@ fn sends(actions: &[AgreementAction]) -> bool {
 
 #[test]
 fn a_removed_member_proposes_nothing_that_builds_on_its_topology_without_users() {
-    let change = || Change::CreateKeyspace(keyspace("new"));
+    let change = || TopologyChange::CreateKeyspace(keyspace("new"));
     let (mut node, mut actions, _) = removed(Some(change()));
     node.request(2, change(), Instant(3), &mut actions);
     assert!(!sends(&actions) && !node.is_busy(), "{actions:?}");

@@ -24,7 +24,7 @@ use bytes::Bytes;
 
 use super::tail::Tail;
 use super::{ChangesOutcome, ChangesReply, ChangesRequest, Notification, state};
-use crate::access::Action;
+use crate::access::GuardedAction;
 use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::{Effect, Record};
@@ -203,7 +203,7 @@ fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreStat
     if state.view.epoch < query.epoch {
         return Err(Refusal::EpochTooOld);
     }
-    if !state.view.access.allows(*principal, Action::Read(keyspace)) {
+    if !state.view.access.allows(*principal, GuardedAction::Read(keyspace)) {
         return Err(Refusal::UnknownKeyspace);
     }
     query.filter.iter().try_fold(false, |is_moving, key| {

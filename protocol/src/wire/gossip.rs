@@ -15,14 +15,14 @@ use crate::trouble::Troubles;
 pub struct GossipMessage {
     /// For each member, in the order of the ring's nodes, the latest version of its state that the sender knows. The
     /// receiver answers with any newer states.
-    pub versions: Vec<Version>,
+    pub versions: Vec<GossipVersion>,
     pub news: Vec<News>,
     pub wanted: Vec<MemberIndex>,
 }
 
 /// The version of a member's gossip state. Versions wrap around, and are compared by serial number arithmetic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Version(pub u32);
+pub struct GossipVersion(pub u32);
 
 /// A member's index in the ring's list of nodes, which is the same for all members of an epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,7 +33,7 @@ pub struct MemberIndex(pub u16);
 pub struct News {
     pub node: NodeId,
     /// The version of the state. A later version replaces an earlier one.
-    pub version: Version,
+    pub version: GossipVersion,
     /// A lower bound for the state's age when it was sent. Each node that forwards the state adds the time for which it
     /// held it.
     pub age: Duration,
@@ -93,26 +93,26 @@ pub struct NodeDetails {
     pub redis_addr: Option<Arc<str>>,
 }
 
-newtypes!(Version, MemberIndex);
+newtypes!(GossipVersion, MemberIndex);
 optional!(NodeDetails);
 fields!(GossipMessage: versions, news, wanted);
 fields!(News: node, version, age, state);
 fields!(NodeState: life, disk, epoch, shards, clock_ahead_millis, requests_per_second, in_flight, wounded_vnodes, pairs_behind, hint_bytes, complete, settled, dead_objects, silent; details);
 fields!(NodeDetails: admin_addr, troubles, anonymous_clients; redis_addr);
 
-impl Version {
+impl GossipVersion {
     /// The version number for the gossip state of a member that has not reported yet.
-    pub const NONE: Version = Version(0);
+    pub const NONE: GossipVersion = GossipVersion(0);
 
     /// Returns the version number for a member's next gossip state.
-    pub fn next(self) -> Version {
-        Version(self.0.wrapping_add(1).max(1))
+    pub fn next(self) -> GossipVersion {
+        GossipVersion(self.0.wrapping_add(1).max(1))
     }
 
     /// True if this version is later than `other`. The comparison allows for wraparound (RFC 1982). There is thus no
     /// highest version, and any version that a peer claims can be superseded.
-    pub fn is_after(self, other: Version) -> bool {
-        self != Version::NONE && (other == Version::NONE || 0 < self.0.wrapping_sub(other.0).cast_signed())
+    pub fn is_after(self, other: GossipVersion) -> bool {
+        self != GossipVersion::NONE && (other == GossipVersion::NONE || 0 < self.0.wrapping_sub(other.0).cast_signed())
     }
 }
 
@@ -209,10 +209,10 @@ mod tests {
     #[test]
     fn every_version_has_a_later_one() {
         for number in [1, 7, i32::MAX as u32, 1 << 31, u32::MAX - 1, u32::MAX] {
-            let version = Version(number);
+            let version = GossipVersion(number);
             assert!(version.next().is_after(version) && !version.is_after(version.next()), "{number}");
-            assert!(version.is_after(Version::NONE) && !Version::NONE.is_after(version), "{number}");
+            assert!(version.is_after(GossipVersion::NONE) && !GossipVersion::NONE.is_after(version), "{number}");
         }
-        assert!(!Version(5).is_after(Version(5)));
+        assert!(!GossipVersion(5).is_after(GossipVersion(5)));
     }
 }

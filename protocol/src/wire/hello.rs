@@ -51,27 +51,27 @@ pub struct ClientHello {
     pub wanted_shard: Option<ShardIndex>,
     /// The client's name, shown to operators. Truncated to [`CLIENT_NAME_BYTES_MAX`] bytes.
     pub client_name: String,
-    pub login: Option<Login>,
+    pub login: Option<HelloLogin>,
 }
 
 /// The name and password of a user. Nodes accept a login only over TLS, or from their own machine.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Login {
+pub struct HelloLogin {
     /// The user name, which must not contain a colon.
     pub user: String,
     /// The password, at most [`PASSWORD_BYTES_MAX`] bytes.
     pub password: String,
 }
 
-impl Login {
+impl HelloLogin {
     /// Reads `USER:PASSWORD`.
-    pub fn parse(text: &str) -> Option<Login> {
+    pub fn parse(text: &str) -> Option<HelloLogin> {
         let (user, password) = text.split_once(':')?;
-        Some(Login { user: user.to_owned(), password: password.to_owned() })
+        Some(HelloLogin { user: user.to_owned(), password: password.to_owned() })
     }
 }
 
-impl fmt::Debug for Login {
+impl fmt::Debug for HelloLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Login({}, …)", self.user)
     }
@@ -180,7 +180,7 @@ impl ClientHello {
         let frame = begin_frame(out, Opcode::Hello, request_id);
         out.extend_from_slice(&[self.version_min, self.version_max]);
         out.extend_from_slice(&self.wanted_shard.map_or(SHARD_ANY, |shard| shard.0).to_le_bytes());
-        let login = self.login.as_ref().map(|Login { user, password }| format!("{user}:{password}"));
+        let login = self.login.as_ref().map(|HelloLogin { user, password }| format!("{user}:{password}"));
         let mechanism = if login.is_some() { MECHANISM_PASSWORD } else { MECHANISM_NONE };
         let login = login.unwrap_or_default();
         out.extend_from_slice(&[mechanism, name.len() as u8]);
@@ -202,7 +202,10 @@ impl ClientHello {
             MECHANISM_NONE if login_bytes == 0 => None,
             MECHANISM_PASSWORD => {
                 let login = reader.text(login_bytes.into(), LOGIN_BYTES_MAX, "login")?;
-                Some(Login::parse(&login).ok_or(DecodeError::BadValue { what: "login (missing colon)", found: 0 })?)
+                Some(
+                    HelloLogin::parse(&login)
+                        .ok_or(DecodeError::BadValue { what: "login (missing colon)", found: 0 })?,
+                )
             }
             found => return Err(DecodeError::BadValue { what: "authentication mechanism", found: found.into() }),
         };

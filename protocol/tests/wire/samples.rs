@@ -32,8 +32,8 @@ use rondo_protocol::watch::feed::{
 };
 use rondo_protocol::watch::{ChangesFilter, ChangesQuery, ChangesReply, Notification, StateIdentity, WatchedAnswer};
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
-use rondo_protocol::wire::gossip::{GossipMessage, MemberIndex, News, NodeDetails, NodeState, Version};
-use rondo_protocol::wire::hello::Login;
+use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, MemberIndex, News, NodeDetails, NodeState};
+use rondo_protocol::wire::hello::HelloLogin;
 use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, QuorumKind, RequestOptions};
@@ -205,7 +205,7 @@ pub fn client_samples() -> Vec<Sample> {
     };
     let hello_2 = ClientHello { version_max: 2, ..ClientHello::new("sample", Some(ShardIndex(1))) };
     let hello = ClientHello { version_max: 1, ..hello_2.clone() };
-    let login = Login { user: "shop".to_owned(), password: "secret".to_owned() };
+    let login = HelloLogin { user: "shop".to_owned(), password: "secret".to_owned() };
     let hello_login = ClientHello { login: Some(login), ..hello_2.clone() };
     let hello_any = ClientHello { version_max: 1, ..ClientHello::new("", None) };
     let put_city = put("city", Bytes::new(), b"Aachen");
@@ -701,8 +701,8 @@ fn gossip() -> GossipMessage {
         silent: vec![PeerShard { node: NodeId(0xb), shard: ShardIndex(1) }],
         ..NodeState::new(HLC_1, 1, NonZeroU16::MIN)
     };
-    let news = News { node: NodeId(0xa), version: Version(9), age: Duration::from_millis(1500), state };
-    GossipMessage { versions: vec![Version(9), Version(7)], news: vec![news], wanted: vec![MemberIndex(1)] }
+    let news = News { node: NodeId(0xa), version: GossipVersion(9), age: Duration::from_millis(1500), state };
+    GossipMessage { versions: vec![GossipVersion(9), GossipVersion(7)], news: vec![news], wanted: vec![MemberIndex(1)] }
 }
 
 /// The same with details.

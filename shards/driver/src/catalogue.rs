@@ -17,7 +17,7 @@ use rondo_storage::catalogue::{CatalogueReport, RecentKeys};
 use rondo_storage::{Lsn, StoreJob};
 
 use crate::limits::{CATALOGUE_REPORT_INTERVAL, CATALOGUE_STEP_INTERVAL, RECENT_KEY_PAUSE};
-use crate::shard::{Phase, Shard};
+use crate::shard::{Shard, ShardPhase};
 
 #[derive(Debug, Default)]
 pub(crate) struct CatalogueJobs {
@@ -55,7 +55,7 @@ impl Shard {
             Some(Err(TryRecvError::Disconnected)) | None => {}
         }
         jobs.answer = None;
-        if self.phase != Phase::Serving || self.cold_reads.has_ended {
+        if self.phase != ShardPhase::Serving || self.cold_reads.has_ended {
             return;
         }
         let recent = self.sample_memtable(now.instant);

@@ -21,7 +21,7 @@ use rondo_storage::{DiskCondition, FrozenMemtable, Lsn, StoreJob, StoreRequest};
 
 use crate::limits::{FILL_FREE, RELIEF_INTERVAL, WRITES_WAIT_MAX};
 use crate::output::{Output, Outputs};
-use crate::shard::{Phase, Shard};
+use crate::shard::{Shard, ShardPhase};
 
 /// The state of the current checkpoint, and measurements of the last one.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Shard {
     /// no delay.
     pub(crate) fn writes_wait_until(&self, now: Instant) -> Option<Instant> {
         let (fill, until) = (self.store.fill_beside_checkpoint(), self.log.written_at + WRITES_WAIT_MAX);
-        if fill <= FILL_FREE || until <= now || self.phase == Phase::Stopping {
+        if fill <= FILL_FREE || until <= now || self.phase == ShardPhase::Stopping {
             return None;
         }
         let expected = self.store.stats().memtable_frozen_bytes as f64 * self.checkpoint.seconds_a_byte;
@@ -82,7 +82,7 @@ impl Shard {
         let is_idle =
             self.checkpoint.wanted.is_none() && self.checkpoint.applied.is_none() && !self.cold_reads.has_ended;
         let is_time = RELIEF_INTERVAL <= now.instant - self.checkpoint.relieved_at;
-        if self.disk.condition() != DiskCondition::Full || !is_time || !is_idle || self.phase == Phase::Stopping {
+        if self.disk.condition() != DiskCondition::Full || !is_time || !is_idle || self.phase == ShardPhase::Stopping {
             return;
         }
         if !self.would_free_room() {

@@ -13,7 +13,7 @@ use rondo_storage::limits::COLD_READS_MAX;
 use rondo_storage::{ColdFound, ColdRead, ReadResult, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
 
 use crate::output::{Output, Outputs};
-use crate::shard::{Phase, Shard};
+use crate::shard::{Shard, ShardPhase};
 
 /// Requests that wait for the store thread, and the thread's state.
 #[derive(Debug, Default)]
@@ -64,7 +64,8 @@ impl Shard {
     /// After a compaction, asks the store thread for a new snapshot of the Bloom filters and indexes. The old snapshot
     /// keeps the replaced files open, so their disk space is not freed until the new one arrives.
     pub(crate) fn refresh_filter(&mut self, out: &mut Outputs) {
-        let is_due = self.store.is_filter_outdated() && !self.cold_reads.has_ended && self.phase != Phase::Stopping;
+        let is_due =
+            self.store.is_filter_outdated() && !self.cold_reads.has_ended && self.phase != ShardPhase::Stopping;
         if is_due && !core::mem::replace(&mut self.cold_reads.awaits_filter, true) {
             out.push(Output::Store(StoreRequest::Filter));
         }

@@ -17,10 +17,10 @@ use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::topology::{
-    Agreement, AgreementAction, AgreementMessage, Change, DurableState, Member, NOBODY, Topology,
+    Agreement, AgreementAction, AgreementMessage, DurableState, Member, NOBODY, Topology, TopologyChange,
 };
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::gossip::{GossipMessage, NodeDetails, NodeState, Version};
+use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeDetails, NodeState};
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, RejectReason};
 use rondo_storage::DiskCondition;
@@ -88,7 +88,7 @@ impl Control {
         let Introduction { shards, life, .. } = introduction;
         // Start gossip versions at the process start time (`life`) in seconds. A node publishes at most about one new
         // state per second, so after a restart it begins with a higher version.
-        let first = Version((Hlc(*life).millis() / 1000) as u32);
+        let first = GossipVersion((Hlc(*life).millis() / 1000) as u32);
         let seed = life ^ u64::from(view.me.0);
         let parts = vec![None; shards.get().into()];
         durable_state.filter(|_| index == CONTROL).map(|durable_state| Control {
@@ -191,7 +191,7 @@ impl Shard {
     }
 
     /// Proposes a change of the topology. [`Output::Decided`] returns the result under `id`, which must not be 0.
-    pub fn request(&mut self, now: Now, id: u64, change: Change, out: &mut Outputs) {
+    pub fn request(&mut self, now: Now, id: u64, change: TopologyChange, out: &mut Outputs) {
         self.agree(now, out, |agreement, now, actions| agreement.request(id, change, now, actions));
     }
 
@@ -312,11 +312,11 @@ impl Shard {
             let topology = if known.is_some() { topology.clone() } else { topology.without_secrets() };
             return Ok(PeerAdmitted { topology });
         }
-        if let Err(senseless) = topology.amended(&Change::Join(member.clone())) {
+        if let Err(senseless) = topology.amended(&TopologyChange::Join(member.clone())) {
             return reject(RejectReason::Malformed, senseless.to_string());
         }
         if !control.agreement.is_busy() {
-            self.request(now, NOBODY, Change::Join(member.clone()), out);
+            self.request(now, NOBODY, TopologyChange::Join(member.clone()), out);
         }
         reject(RejectReason::NotYet, "the members have not agreed yet; try again".to_owned())
     }
@@ -360,7 +360,7 @@ impl Shard {
         };
         if let Some(own) = own.filter(is_news).filter(|_| topology.epoch == view.epoch) {
             let peer_addr = peer_addr.unwrap_or(&own.peer_addr).to_owned();
-            let change = Change::Join(Member { disk, peer_addr, key, ..own.clone() });
+            let change = TopologyChange::Join(Member { disk, peer_addr, key, ..own.clone() });
             return self.request(now, NOBODY, change, out);
         }
         let said = |node| control.gossip.said_by(node);
@@ -386,19 +386,19 @@ impl Shard {
         let change = if topology.epoch != view.epoch {
             None
         } else if view.may_replace_ring(|node| said(node).is_some_and(|said| said.complete == view.epoch)) {
-            Some(Change::Finish { epoch: view.epoch })
+            Some(TopologyChange::Finish { epoch: view.epoch })
         } else if !topology.dropped.is_empty() && topology.members.iter().all(is_settled) {
-            Some(Change::FreeNames { epoch: view.epoch })
+            Some(TopologyChange::FreeNames { epoch: view.epoch })
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
-            let remove = left.map(|place| Change::Remove { name: topology.members[place].name.clone() });
+            let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
             // A tombstone sweep's timestamp must not be in the future for any member, so a node whose clock is skewed
             // leaves the proposal to others.
             let is_clock_right =
                 Duration::from_millis(self.core.clock_ahead_millis(now).unsigned_abs().into()) < CLOCK_SKEW_MAX;
             let may_sweep = is_sweep_due && is_clock_right && topology.members.iter().all(is_settled);
             let time = now.wall.minus(CLOCK_SKEW_MAX);
-            remove.or_else(|| may_sweep.then_some(Change::Sweep { epoch: view.epoch, time }))
+            remove.or_else(|| may_sweep.then_some(TopologyChange::Sweep { epoch: view.epoch, time }))
         };
         let Some(change) = change else {
             control.ready_since = None;

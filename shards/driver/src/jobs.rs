@@ -17,7 +17,7 @@ use rondo_storage::{FrozenMemtable, Lsn, Manifest, StoreJob, StoreRequest, Wound
 
 use crate::limits::JOBS_MAX;
 use crate::output::{Output, Outputs};
-use crate::shard::{Phase, Shard};
+use crate::shard::{Shard, ShardPhase};
 
 /// The shard state that is passed to a background job when it begins.
 #[derive(Clone, Debug)]
@@ -119,7 +119,7 @@ impl Shard {
     /// Queues a background job, which starts at the end of an event loop turn. If [`JOBS_MAX`] jobs are already waiting
     /// or the shard is stopping, the job is dropped, which its owner can detect.
     pub fn run(&mut self, job: ShardJob) {
-        if JOBS_MAX <= self.jobs.waiting.len() || self.phase == Phase::Stopping {
+        if JOBS_MAX <= self.jobs.waiting.len() || self.phase == ShardPhase::Stopping {
             return;
         }
         let needed = if job.needs_checkpoint { self.store.last_lsn() } else { Lsn(0) };

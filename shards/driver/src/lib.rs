@@ -60,4 +60,4 @@ pub use peers::{ExpectedKey, Introduction};
 pub use receive_buffer::ReceiveBuffer;
 pub use redis_cluster::{RedisReach, host_and_port};
 pub use send_delay::SendDelay;
-pub use shard::{Counters, Phase, Shard, ShardParts};
+pub use shard::{Shard, ShardParts, ShardPhase, StoreCounters};

@@ -20,7 +20,7 @@ use rondo_storage::{Attempt, Batch, DiskCondition, StoreJob, StoreRequest, Write
 use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
 use crate::log::{LogDone, LogTask};
 use crate::output::{Output, Outputs};
-use crate::shard::{Phase, Shard};
+use crate::shard::{Shard, ShardPhase};
 
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
@@ -139,7 +139,7 @@ impl Shard {
 
     /// Seals the log of a stopping shard once everything is durable. If the disk keeps refusing, gives up after [`STOP_TRIES_FOR`].
     fn next_seal(&mut self, now: Now) -> Option<LogTask> {
-        if self.phase != Phase::Stopping {
+        if self.phase != ShardPhase::Stopping {
             return None;
         }
         let since = *self.log.stopping_since.get_or_insert(now.instant);

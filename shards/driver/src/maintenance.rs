@@ -5,7 +5,7 @@ use rondo_storage::ShardSizes;
 
 use crate::limits::{BACKLOG_RUNS_PER_KEY, BACKLOG_TROUBLE_AFTER, SIZES_INTERVAL};
 use crate::output::{Output, Outputs};
-use crate::shard::{Phase, Shard};
+use crate::shard::{Shard, ShardPhase};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MaintenanceReport {
@@ -34,7 +34,7 @@ impl Shard {
         let maintenance = &mut self.maintenance;
         let is_old = |at| maintenance.is_stale || SIZES_INTERVAL <= now.instant - at;
         let is_time = !maintenance.is_measuring && maintenance.measured_at.is_none_or(is_old);
-        if is_time && self.phase == Phase::Serving && self.cold_reads.trouble.is_none() {
+        if is_time && self.phase == ShardPhase::Serving && self.cold_reads.trouble.is_none() {
             maintenance.is_measuring = true;
             maintenance.measured_at = Some(now.instant);
             maintenance.is_stale = false;

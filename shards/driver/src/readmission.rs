@@ -2,7 +2,7 @@
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::topology::{Change, NOBODY};
+use rondo_protocol::topology::{NOBODY, TopologyChange};
 
 use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, READMIT_AFTER};
 use crate::output::Outputs;
@@ -46,7 +46,7 @@ impl Shard {
         if control.readmission.since + READMIT_AFTER + CONCLUDE_AFTER * rank as u32 <= now.instant {
             control.readmission.since = now.instant;
             let copies = control.readmission.copies.clone();
-            self.request(now, NOBODY, Change::Readmit { copies }, out);
+            self.request(now, NOBODY, TopologyChange::Readmit { copies }, out);
         }
     }
 }

@@ -103,8 +103,8 @@ pub struct Shard {
     pub(crate) control: Option<Control>,
     pub(crate) calls: Calls,
     pub(crate) rate: Rate,
-    pub(crate) phase: Phase,
-    pub(crate) counters: Counters,
+    pub(crate) phase: ShardPhase,
+    pub(crate) counters: StoreCounters,
     /// Whether the shard was overloaded, as last reported to the protocol core.
     has_told_overload: bool,
     effects: Effects,
@@ -131,7 +131,7 @@ pub struct ShardParts {
 
 /// The life-cycle phase of a shard. A shard only moves to a later phase.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Phase {
+pub enum ShardPhase {
     Serving,
     Draining,
     /// The shard makes the remaining records durable, then ends.
@@ -140,7 +140,7 @@ pub enum Phase {
 
 /// Counters of a shard's log and store since its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Counters {
+pub struct StoreCounters {
     /// Batches made durable.
     pub wal_syncs: u64,
     /// Bytes appended to the log.
@@ -207,8 +207,8 @@ impl Shard {
             link_actions,
             control,
             rate: Rate::default(),
-            phase: Phase::Serving,
-            counters: Counters::default(),
+            phase: ShardPhase::Serving,
+            counters: StoreCounters::default(),
             has_told_overload: false,
             effects: Effects::new(),
             follow_ups: VecDeque::new(),
@@ -309,17 +309,17 @@ impl Shard {
     /// Refuses new client requests; those in progress continue.
     pub fn drain(&mut self) {
         self.core.stop();
-        self.phase = self.phase.max(Phase::Draining);
+        self.phase = self.phase.max(ShardPhase::Draining);
     }
 
     /// Starts the shutdown: the shard makes all records durable and then ends. See [`Shard::ended`].
     pub fn stop(&mut self) {
         self.drain();
         self.save_cursors();
-        self.phase = Phase::Stopping;
+        self.phase = ShardPhase::Stopping;
     }
 
-    pub fn phase(&self) -> Phase {
+    pub fn phase(&self) -> ShardPhase {
         self.phase
     }
 
@@ -336,7 +336,7 @@ impl Shard {
         self.store.resize_cache(bytes_max)
     }
 
-    pub fn counters(&self) -> &Counters {
+    pub fn counters(&self) -> &StoreCounters {
         &self.counters
     }
 

@@ -7,7 +7,7 @@
 use std::thread;
 use std::time::Instant;
 
-use rondo_protocol::topology::{Change, Member, Topology};
+use rondo_protocol::topology::{Member, Topology, TopologyChange};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 
 use super::newcomer::{JoinAnswer, Newcomer};
@@ -73,7 +73,7 @@ pub(crate) fn rejoin_with_new_disk(
             // This node is the only voter, and every node that could know its earlier decisions has answered, so it can
             // amend the topology alone.
             None if decides_alone && (told == join.len() || others == 1 && 0 < told) => {
-                let next = known.amended(&Change::Join(own));
+                let next = known.amended(&TopologyChange::Join(own));
                 return next.map_err(|error| contradiction(error.to_string()));
             }
             None if !decides_alone && 0 < told => return Ok(known),

@@ -9,7 +9,7 @@ use super::read_loop;
 use crate::limits::ACCEPT_RETRY_AFTER;
 use crate::runtime::{Listener, sleep, spawn_detached};
 use crate::shard::reactor::SharedReactor;
-use rondo_driver::Phase;
+use rondo_driver::ShardPhase;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum ListenerKind {
@@ -30,7 +30,7 @@ pub(crate) enum Port {
 pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Listener) {
     loop {
         let accepted = listener.accept().await;
-        if reactor.with(|reactor| reactor.driver.phase() != Phase::Serving) {
+        if reactor.with(|reactor| reactor.driver.phase() != ShardPhase::Serving) {
             return;
         }
         match accepted {

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use rondo_driver::clients::{RedisGreeting, RedisLogin, RefusedLogin};
 use rondo_protocol::access::Principal;
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::topology::{Change, NOBODY};
+use rondo_protocol::topology::{NOBODY, TopologyChange};
 use rondo_protocol::view::Keyspace;
 
 use super::reader::Source;
@@ -41,7 +41,8 @@ impl Reactor {
     pub(super) fn create_keyspace(&self, keyspace: Keyspace) {
         tracing::info!(keyspace = keyspace.name, "creating the keyspace of a Redis database on its first use");
         self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
-            reactor.drive(|driver, now, out| driver.request(now, NOBODY, Change::CreateKeyspace(keyspace), out));
+            reactor
+                .drive(|driver, now, out| driver.request(now, NOBODY, TopologyChange::CreateKeyspace(keyspace), out));
         });
     }
 

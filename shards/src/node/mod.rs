@@ -290,7 +290,7 @@ impl Node {
     /// passed. Returns the number still unanswered. The node keeps serving peers until [`Node::stop`].
     pub fn drain(&self, limit: Duration) -> usize {
         self.life.is_draining.store(true, Ordering::Release);
-        self.watches.iter().for_each(|watch| watch.order(rondo_driver::Phase::Draining));
+        self.watches.iter().for_each(|watch| watch.order(rondo_driver::ShardPhase::Draining));
         for listener in &self.listeners {
             // Shutting the listener down wakes the accepting task, which then exits. Ignore errors, because it may have
             // exited already.
@@ -307,7 +307,7 @@ impl Node {
     pub fn stop(self, limit: Duration) -> Stopped {
         let cut_short = self.drain(limit);
         self.life.is_stopping.store(true, Ordering::Release);
-        self.watches.iter().for_each(|watch| watch.order(rondo_driver::Phase::Stopping));
+        self.watches.iter().for_each(|watch| watch.order(rondo_driver::ShardPhase::Stopping));
         let wanted = self.watches.len();
         let began = self.local.clock.instant();
         while self.executors.iter().any(|executor| !executor.is_finished()) {

@@ -18,7 +18,7 @@ use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_protocol::limits::AGREE_WITHIN;
 use rondo_protocol::node::NodeId;
-use rondo_protocol::topology::{Change, DurableState, Member, Topology, Undecided};
+use rondo_protocol::topology::{DurableState, Member, Topology, TopologyChange, Undecided};
 use rondo_protocol::view::ClusterView;
 use rondo_storage::{Identity, Keyring, read_topology, write_topology};
 
@@ -263,7 +263,7 @@ impl Node {
 
     /// Proposes a topology change to the members and waits for the result. Returns `None` if the first shard does not
     /// answer; the change may still take effect.
-    pub fn change(&self, change: Change) -> Option<ChangeOutcome> {
+    pub fn change(&self, change: TopologyChange) -> Option<ChangeOutcome> {
         let (sender, outcome) = flume::bounded(1);
         let proposed = self.ask(FIRST_SHARD, move |reactor| {
             let id = reactor.changes.add(sender);

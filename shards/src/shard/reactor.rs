@@ -43,7 +43,7 @@ use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
 use crate::shard::tick::Ticks;
 use crate::status::catch_up::CatchUp;
-use crate::status::counters::Counters;
+use crate::status::counters::IoCounters;
 use crate::status::watch::ShardWatch;
 
 /// The state of one shard's event loop: its driver (the I/O-free logic), connections, channels and counters.
@@ -64,7 +64,7 @@ pub(crate) struct Reactor {
     pub(crate) clients: Clients,
     pub(crate) client_sockets: ClientSockets,
     pub(crate) peers: Peers,
-    pub(crate) counters: Counters,
+    pub(crate) counters: IoCounters,
     /// The time at which the current turn of the event loop started.
     pub(crate) now: Now,
     pub(crate) ticks: Ticks,
@@ -199,7 +199,7 @@ impl Reactor {
             arrivals: Arrivals::default(),
             clients,
             client_sockets: ClientSockets::default(),
-            counters: Counters::default(),
+            counters: IoCounters::default(),
             ticks: Ticks::default(),
             is_in_turn: false,
             turn_notify: Rc::default(),

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rondo_driver::{DiskLook, Phase};
+use rondo_driver::{DiskLook, ShardPhase};
 use rondo_protocol::now::Instant;
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::wire::SyncState;
@@ -85,11 +85,11 @@ impl Reactor {
         self.clients.take_repeated(now).into_iter().for_each(|request| self.route(request));
         self.admit_gathered();
         self.drive(|driver, now, out| driver.tick(now, look, out));
-        if self.driver.phase() >= Phase::Draining {
+        if self.driver.phase() >= ShardPhase::Draining {
             self.clients.send_cluster_clients_away(now);
             self.watch.set_in_flight(self.unanswered());
         }
-        if self.driver.phase() == Phase::Stopping {
+        if self.driver.phase() == ShardPhase::Stopping {
             self.log_notify.notify();
         }
         if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.ticks.last_part {
@@ -129,14 +129,14 @@ impl Reactor {
 
     /// Follows a command to drain or stop. Commands arrive through shared state, not as messages, so none is lost in a
     /// full inbox.
-    fn obey(&mut self, ordered: Phase) {
+    fn obey(&mut self, ordered: ShardPhase) {
         if ordered <= self.driver.phase() {
             return;
         }
         match ordered {
-            Phase::Serving => {}
-            Phase::Draining => self.driver.drain(),
-            Phase::Stopping => {
+            ShardPhase::Serving => {}
+            ShardPhase::Draining => self.driver.drain(),
+            ShardPhase::Stopping => {
                 self.driver.stop();
                 self.clients.end_idle(self.now.instant);
             }

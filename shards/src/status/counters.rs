@@ -4,7 +4,7 @@ use rondo_driver::Histogram;
 
 /// I/O counters of one shard, accumulated since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Counters {
+pub struct IoCounters {
     /// Latency of a log commit: from the moment the writer takes a batch of records until the batch is durable.
     pub commit_latency: Histogram,
     pub client_bytes_in: u64,

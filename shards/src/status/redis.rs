@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rondo_driver::clients::{ClusterNodes, DatabaseKeys, NodeState, database_of};
+use rondo_driver::clients::{ClusterNodes, DatabaseKeys, NodeSnapshot, database_of};
 use rondo_protocol::trouble::Troubles;
 use rondo_storage::catalogue::KeyspaceCount;
 
@@ -12,7 +12,7 @@ use crate::shard::reactor::Reactor;
 impl Reactor {
     /// Updates the node information that this shard gives to Redis clients, and returns it for the shard's status
     /// report. `troubles` holds the health problems of all shards.
-    pub(crate) fn update_redis_facts(&mut self, troubles: Troubles) -> (Arc<ClusterNodes>, Arc<NodeState>) {
+    pub(crate) fn update_redis_facts(&mut self, troubles: Troubles) -> (Arc<ClusterNodes>, Arc<NodeSnapshot>) {
         let current = match self.index {
             FIRST_SHARD if self.local.redis_port == 0 => None,
             FIRST_SHARD => {
@@ -34,10 +34,10 @@ impl Reactor {
 
     /// Sums the reports of all shards into the node state for Redis clients. `None` if another thread holds a report's
     /// lock.
-    fn gather_node_state(&self, troubles: Troubles, before: &NodeState) -> Option<NodeState> {
+    fn gather_node_state(&self, troubles: Troubles, before: &NodeSnapshot) -> Option<NodeSnapshot> {
         let reports: Vec<_> = self.watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
         let refuses_writes = self.driver.refuses_redis_writes(troubles);
-        let mut state = NodeState { refuses_writes, ..NodeState::default() };
+        let mut state = NodeSnapshot { refuses_writes, ..NodeSnapshot::default() };
         for report in &reports {
             state.connected_clients += report.connections;
             state.connections_opened += report.clients.opened;

@@ -8,8 +8,8 @@ use core::time::Duration;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rondo_driver::clients::{ClientCounters, ClusterNodes, NodeState, ReplyCounters};
-use rondo_driver::{MaintenanceReport, Phase};
+use rondo_driver::clients::{ClientCounters, ClusterNodes, NodeSnapshot, ReplyCounters};
+use rondo_driver::{MaintenanceReport, ShardPhase};
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::Instant;
@@ -22,7 +22,7 @@ use rondo_storage::{DiskReport, StoreStats};
 
 use crate::limits::SHARD_SILENT_AFTER;
 use crate::status::LinkStatus;
-use crate::status::counters::Counters;
+use crate::status::counters::IoCounters;
 
 /// The status that one shard shares with other threads.
 #[derive(Debug)]
@@ -45,9 +45,9 @@ pub struct ShardReport {
     pub hottest_share: f64,
     pub store: StoreStats,
     /// Counters for the write-ahead log and for key lookups.
-    pub storage: rondo_driver::Counters,
+    pub storage: rondo_driver::StoreCounters,
     /// Counters for sockets, peer links and turns of the event loop.
-    pub counters: Counters,
+    pub counters: IoCounters,
     pub connections: usize,
     /// Counters of client connections.
     pub clients: ClientCounters,
@@ -76,7 +76,7 @@ pub struct ShardReport {
     /// The nodes that are reported to Redis cluster clients; empty if there are no such clients.
     pub redis_nodes: Arc<ClusterNodes>,
     /// The state of the whole node, as `INFO` and `SENTINEL` report it.
-    pub redis_state: Arc<NodeState>,
+    pub redis_state: Arc<NodeSnapshot>,
 }
 
 /// The state of a peer as this shard knows it.
@@ -100,7 +100,7 @@ impl ShardWatch {
             in_flight: AtomicU64::new(0),
             sync: Default::default(),
             troubles: AtomicU64::new(0),
-            ordered: AtomicU8::new(Phase::Serving as u8),
+            ordered: AtomicU8::new(ShardPhase::Serving as u8),
             is_draining: AtomicBool::new(false),
             report: Mutex::default(),
         }
@@ -116,16 +116,16 @@ impl ShardWatch {
 
     /// Orders the shard to drain or to stop. The shard polls this at each tick, so that a full inbox cannot lose the
     /// command.
-    pub(crate) fn order(&self, phase: Phase) {
+    pub(crate) fn order(&self, phase: ShardPhase) {
         self.ordered.fetch_max(phase as u8, Ordering::Release);
     }
 
     /// The phase that the shard was ordered to enter.
-    pub(crate) fn ordered(&self) -> Phase {
+    pub(crate) fn ordered(&self) -> ShardPhase {
         match self.ordered.load(Ordering::Acquire) {
-            ordered if ordered == Phase::Serving as u8 => Phase::Serving,
-            ordered if ordered == Phase::Draining as u8 => Phase::Draining,
-            _ => Phase::Stopping,
+            ordered if ordered == ShardPhase::Serving as u8 => ShardPhase::Serving,
+            ordered if ordered == ShardPhase::Draining as u8 => ShardPhase::Draining,
+            _ => ShardPhase::Stopping,
         }
     }
 
@@ -203,10 +203,10 @@ mod tests {
     #[test]
     fn an_order_waits_until_it_is_looked_at_and_none_takes_it_back() {
         let watch = ShardWatch::new(Instant(0));
-        assert_eq!(watch.ordered(), Phase::Serving);
-        watch.order(Phase::Stopping);
-        watch.order(Phase::Draining);
-        assert_eq!(watch.ordered(), Phase::Stopping);
+        assert_eq!(watch.ordered(), ShardPhase::Serving);
+        watch.order(ShardPhase::Stopping);
+        watch.order(ShardPhase::Draining);
+        assert_eq!(watch.ordered(), ShardPhase::Stopping);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! The records pass through the executors without being decoded.
 
 use crate::memtable::FrozenMemtable;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::Accept;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
@@ -59,7 +59,8 @@ impl RangeExport {
     /// reports the range as lost.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
         let keep = |token: u128, routed: &[u8]| {
-            let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(Planted::ReplacedIsExported);
+            let is_replaced =
+                self.replaced.binary_search(&token).is_ok() && !is_planted(StorageBug::ReplacedIsExported);
             !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
         };
         let page = store.export(self.range.0, self.range.1, self.bytes_max, &keep);

@@ -13,7 +13,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::manifest::Manifest;
 use crate::memtable::FrozenMemtable;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::sorted_store::{SortedStore, SortedStoreError};
 use crate::wal::WalWriter;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// First half of a checkpoint: writes the frozen memtable `table` to `store`, and blocks until it is durable.
 pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
     let task = store.checkpoint(table);
-    if is_planted(Planted::DropLogEarly) { Ok(()) } else { task() }
+    if is_planted(StorageBug::DropLogEarly) { Ok(()) } else { task() }
 }
 
 /// Second half of a checkpoint: replaces the manifest, then removes old log segments. Call it once `table` is durable

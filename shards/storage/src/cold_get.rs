@@ -19,7 +19,7 @@
 
 use crate::filter::KeyFilter;
 use crate::limits::{COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::runs::{Kind, key_of, length_of, parse_record};
 use crate::sorted_store::{Stored, split_stored_key};
 use crate::store_worker::ColdRead;
@@ -136,7 +136,7 @@ impl ColdGet {
             };
             let order = split_stored_key(key_of(bytes)).cmp(&wanted);
             match parse_record(bytes) {
-                Err(_) if is_planted(Planted::PassedRecordUnchecked) && order.is_ne() => {}
+                Err(_) if is_planted(StorageBug::PassedRecordUnchecked) && order.is_ne() => {}
                 Err(_) => return ColdStep::Slow,
                 Ok(_) if order.is_lt() => {}
                 Ok(_) if order.is_gt() => break,

@@ -8,7 +8,7 @@
 
 use crate::catalogue::keyspace_of;
 use crate::limits::TOMBSTONE_BYTES_MAX;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::purge::{Purgeable, purge_at};
 use crate::record::Lsn;
 use crate::shard_store::CachedChecksums;
@@ -237,7 +237,7 @@ impl Memtable {
             let replaced = entry.object.take();
             (entry.object, entry.lsn) = (object.map(|object| copy_over(replaced, object)), lsn);
             *entry.is_checked.get_mut() = false;
-            if !is_planted(Planted::KeptOutlivesObject) {
+            if !is_planted(StorageBug::KeptOutlivesObject) {
                 (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
             }
             self.bytes += entry.bytes();

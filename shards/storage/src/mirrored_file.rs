@@ -9,7 +9,7 @@ use crate::cluster_keys::Keyring;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError, is_unreadable};
 use crate::limits::{MIRRORED_BYTES_MAX, PAGE_BYTES};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::set_aside::set_aside;
 use crate::wal::create_anew;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -171,7 +171,7 @@ async fn replace<D: Disk>(
     path: &str,
     content_for: impl Fn(&D::File) -> D::Buffer,
 ) -> Result<(), StorageError> {
-    if is_planted(Planted::TornManifestAccepted) {
+    if is_planted(StorageBug::TornManifestAccepted) {
         let file = disk.open(path).await.or(disk.create(path).await).map_err(StorageError::io("create", path))?;
         return file.write_at(content_for(&file), 0).await.map_err(StorageError::io("write", path));
     }

@@ -3,7 +3,7 @@
 
 /// The bugs that can be planted in the storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Planted {
+pub enum StorageBug {
     /// Planted bug: recovery accepts any records of a torn last batch that happen to parse, regardless of the checksum.
     TornTailAccepted,
     /// Planted bug: the log reports a batch as durable without syncing it.
@@ -52,27 +52,27 @@ pub enum Planted {
 
 #[cfg(feature = "planted")]
 mod switch {
-    use super::Planted;
+    use super::StorageBug;
     use core::cell::Cell;
     use std::sync::{PoisonError, RwLock};
 
-    std::thread_local!(static ACTIVE: Cell<Option<Planted>> = const { Cell::new(None) });
+    std::thread_local!(static ACTIVE: Cell<Option<StorageBug>> = const { Cell::new(None) });
 
     /// Enables the planted bug `bug` on the current thread; `None` disables it.
-    pub fn plant(bug: Option<Planted>) {
+    pub fn plant(bug: Option<StorageBug>) {
         ACTIVE.set(bug);
     }
 
-    static EVERYWHERE: RwLock<Option<Planted>> = RwLock::new(None);
+    static EVERYWHERE: RwLock<Option<StorageBug>> = RwLock::new(None);
 
     /// Enables the planted bug `bug` on all threads; `None` disables it. Use this only in a process that does nothing
     /// else.
-    pub fn plant_everywhere(bug: Option<Planted>) {
+    pub fn plant_everywhere(bug: Option<StorageBug>) {
         *EVERYWHERE.write().unwrap_or_else(PoisonError::into_inner) = bug;
     }
 
     /// True if `bug` is planted.
-    pub fn is_planted(bug: Planted) -> bool {
+    pub fn is_planted(bug: StorageBug) -> bool {
         let everywhere = || *EVERYWHERE.read().unwrap_or_else(PoisonError::into_inner);
         ACTIVE.get() == Some(bug) || everywhere() == Some(bug)
     }
@@ -81,18 +81,18 @@ mod switch {
 #[cfg(not(feature = "planted"))]
 mod switch {
     /// Panics unless `bug` is `None`: this build has no planted bugs.
-    pub fn plant(bug: Option<super::Planted>) {
+    pub fn plant(bug: Option<super::StorageBug>) {
         assert_eq!(bug, None, "planted bugs need the feature `planted`");
     }
 
     /// Panics unless `bug` is `None`: this build has no planted bugs.
-    pub fn plant_everywhere(bug: Option<super::Planted>) {
+    pub fn plant_everywhere(bug: Option<super::StorageBug>) {
         assert_eq!(bug, None, "planted bugs need the feature `planted`");
     }
 
     /// Always false in this build.
     #[inline(always)]
-    pub fn is_planted(_bug: super::Planted) -> bool {
+    pub fn is_planted(_bug: super::StorageBug) -> bool {
         false
     }
 }

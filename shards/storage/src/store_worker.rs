@@ -17,7 +17,7 @@ use crate::bulk::{BulkChange, ExportedPage, RangeExport};
 use crate::filter::KeyFilter;
 use crate::limits::{CHECKPOINT_AGAIN_MAX, CHECKPOINT_AGAIN_MIN, COLD_BYTES_WANTED};
 use crate::memtable::FrozenMemtable;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::scan::{Scan, Scanned, read_page};
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, Stored, panic_text};
@@ -226,7 +226,7 @@ impl StoreWorker {
     /// filter, at any time.
     fn send_filter(&mut self) {
         let filter = self.store.filter();
-        if !filter.is_same(&self.filter) && !is_planted(Planted::OutdatedFilterKept) {
+        if !filter.is_same(&self.filter) && !is_planted(StorageBug::OutdatedFilterKept) {
             self.filter = filter.clone();
             self.answers.push_back(StoreAnswer::Filter(filter));
         }
@@ -316,7 +316,7 @@ impl StoreWorker {
     fn write(&mut self, checkpoint: Checkpoint, now: Duration) {
         let task = self.store.checkpoint(&checkpoint.table);
         self.checkpoint = Some(Checkpoint { write_at: None, ..checkpoint });
-        if is_planted(Planted::DropLogEarly) { self.task_done(Ok(()), now) } else { self.task = Some(task) }
+        if is_planted(StorageBug::DropLogEarly) { self.task_done(Ok(()), now) } else { self.task = Some(task) }
     }
 
     /// Handles the result of the last task. A failed checkpoint is retried as a whole after a delay.

@@ -189,14 +189,14 @@ fn store_beside(
 #[cfg(feature = "planted")]
 #[test]
 fn the_planted_bugs_are_found() {
-    use rondo_storage::planted::{Planted, plant};
+    use rondo_storage::planted::{StorageBug, plant};
     for bug in [
-        Planted::SkipSync,
-        Planted::SkipDirSync,
-        Planted::SkipCrc,
-        Planted::DropLogEarly,
-        Planted::TornManifestAccepted,
-        Planted::RetryFailedSync,
+        StorageBug::SkipSync,
+        StorageBug::SkipDirSync,
+        StorageBug::SkipCrc,
+        StorageBug::DropLogEarly,
+        StorageBug::TornManifestAccepted,
+        StorageBug::RetryFailedSync,
     ] {
         plant(Some(bug));
         let found = std::panic::catch_unwind(|| check_all(&eventful()));

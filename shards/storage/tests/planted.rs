@@ -1,7 +1,7 @@
 //! Checks that the planted bugs really break the guarantees that the other tests verify.
 #![cfg(feature = "planted")]
 
-use rondo_storage::planted::{Planted, plant};
+use rondo_storage::planted::{StorageBug, plant};
 use rondo_storage::{Lsn, MemorySortedStore};
 
 use crate::support::power_cut::Change;
@@ -14,7 +14,7 @@ fn a_torn_tail_accepted_brings_back_what_was_never_written_like_that() {
     let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("fresh");
     shard.put(1, vec![1; 600]).expect("written");
     disk.spoil("wal/0000000000000001.log", |bytes| bytes[2 * 4096 + 200] ^= 1);
-    plant(Some(Planted::TornTailAccepted));
+    plant(Some(StorageBug::TornTailAccepted));
     let outcome = Shard::open(&disk.copy(), &mut sorted, small_options());
     plant(None);
     assert_eq!(outcome.expect("accepted").recovered.store.last_lsn(), Lsn(1));
@@ -34,5 +34,5 @@ fn a_skipped_sync_acknowledges_what_the_disk_does_not_have() {
         plant(None);
         syncs() - before
     };
-    assert_eq!((syncs_of_a_put(None), syncs_of_a_put(Some(Planted::SkipSync))), (1, 0));
+    assert_eq!((syncs_of_a_put(None), syncs_of_a_put(Some(StorageBug::SkipSync))), (1, 0));
 }

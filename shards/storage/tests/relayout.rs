@@ -57,7 +57,7 @@ fn private_dir() -> TempDir {
 fn open_directory(path: &Path) -> NodeDir {
     #[cfg(feature = "planted")]
     if std::env::var_os(PLANTED).is_some() {
-        rondo_storage::planted::plant_everywhere(Some(rondo_storage::planted::Planted::ForeignVnodesCount));
+        rondo_storage::planted::plant_everywhere(Some(rondo_storage::planted::StorageBug::ForeignVnodesCount));
     }
     NodeDir::open_for_tool(path, &keyring(), 2000).expect("a used directory")
 }

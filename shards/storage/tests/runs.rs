@@ -124,12 +124,12 @@ fn a_flipped_bit_costs_at_most_the_record_that_it_hits() {
 #[cfg(feature = "planted")]
 #[test]
 fn a_store_that_trusts_its_disk_gives_wrong_values() {
-    use rondo_storage::planted::{Planted, plant};
+    use rondo_storage::planted::{StorageBug, plant};
     let (disk, mut model) = (TracedDisk::default(), Model::new());
     write(&mut RunStore::on(disk.clone()).expect("opened"), &mut model, 0..KEYS);
     let files = disk.files();
     let (path, file) = files.iter().find(|(path, _)| path.starts_with("run")).expect("a run");
-    plant(Some(Planted::StoredIsTrusted));
+    plant(Some(StorageBug::StoredIsTrusted));
     let is_wrong = (0..file.len()).step_by(file.len() / 20).any(|at| {
         let mut rotten = files.clone();
         rotten.get_mut(path).expect("there")[at] ^= 1;
@@ -229,12 +229,12 @@ fn spoil_index_file(prefix: &str) {
 #[cfg(feature = "planted")]
 #[test]
 fn a_store_that_takes_any_filter_misses_keys() {
-    use rondo_storage::planted::{Planted, plant};
+    use rondo_storage::planted::{StorageBug, plant};
     let home = Home::with_filters(FILTER_BYTES);
     let model = two_runs(&home, [0..KEYS, KEYS..2 * KEYS]);
     let files = files_of(&home, "filter-");
     fs::copy(&files[1], &files[0]).expect("copied");
-    plant(Some(Planted::ForeignFilterCounts));
+    plant(Some(StorageBug::ForeignFilterCounts));
     let store = home.open_runs();
     plant(None);
     assert!(damaged(&store, &model).is_err());

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use rondo_protocol::limits::CALL_BODY_BYTES_MAX;
-use rondo_protocol::topology::{Change, Goal, Topology};
+use rondo_protocol::topology::{Goal, Topology, TopologyChange};
 use rondo_protocol::wire::DataAnswer;
 use rondo_shards::{CallAnswer, CallFailure, FoundingOrder, Node, NodeConfig, Stopped};
 use rondo_storage::ClusterKeys;
@@ -186,7 +186,7 @@ fn the_admin_sides_of_nodes_call_each_other() {
 fn change_ring(node: &Node, goal: impl Fn(&Topology) -> Goal) {
     let epoch = eventually("the keys begin to move", || {
         let topology = node.topology()?;
-        node.change(Change::Begin { epoch: topology.epoch, goal: goal(&topology) })?.ok()
+        node.change(TopologyChange::Begin { epoch: topology.epoch, goal: goal(&topology) })?.ok()
     });
     let is_over = || node.topology().filter(|topology| epoch < topology.epoch && topology.next.is_none());
     eventually("the keys have moved", is_over);

@@ -8,7 +8,7 @@ use rondo_protocol::access::{KeyspaceRight, Rights};
 use rondo_protocol::key_list::{KeyCursor, KeyQuery};
 use rondo_protocol::watch::{ChangesFilter, ChangesQuery};
 use rondo_protocol::wire::client_message::{encode_data, encode_keys, encode_topology_request};
-use rondo_protocol::wire::hello::Login;
+use rondo_protocol::wire::hello::HelloLogin;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 use rondo_protocol::wire::{BatchKind, ClientHello, ClientReply, DataAnswer, ErrorCode, Opcode};
@@ -31,7 +31,7 @@ fn rights(user: &str) -> Rights {
 }
 
 fn hello_of(user: &str, password: &str) -> ClientHello {
-    let login = Login { user: user.to_owned(), password: password.to_owned() };
+    let login = HelloLogin { user: user.to_owned(), password: password.to_owned() };
     ClientHello { login: Some(login), ..ClientHello::new("test", None) }
 }
 

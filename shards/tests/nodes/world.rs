@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use rondo_protocol::access::{Access, PasswordHash, Rights, User};
 use rondo_protocol::ring::VNodeBits;
-use rondo_protocol::topology::Change;
+use rondo_protocol::topology::TopologyChange;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_shards::{Node, NodeConfig, ServerCertificate};
 use rondo_storage::ClusterKeys;
@@ -101,7 +101,7 @@ pub(crate) fn close_to(node: &Node, users: &[(&str, Rights)]) {
         let password = PasswordHash::of(name.as_bytes());
         wanted.set(User { name: (*name).to_owned(), password, rights: rights.clone() });
     }
-    let decided = node.change(Change::SetAccess { known, wanted: wanted.clone(), keys: Vec::new() });
+    let decided = node.change(TopologyChange::SetAccess { known, wanted: wanted.clone(), keys: Vec::new() });
     assert!(matches!(decided, Some(Ok(_))), "{decided:?}");
     eventually("the node knows its users", || (*node.view().access == wanted).then_some(()));
 }

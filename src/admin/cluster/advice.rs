@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rondo_protocol::access::NodeKey;
-use rondo_protocol::topology::{Change, Goal, Member, Topology};
+use rondo_protocol::topology::{Goal, Member, Topology, TopologyChange};
 use rondo_shards::NodeStatus;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
         let (name, peer_addr) = (NEWCOMER.to_owned(), "nowhere:0".to_owned());
         let key = topology.has_keys().then_some(NodeKey([0; 32]));
         let member = Member { name, disk: 1, rack: rack.to_owned(), peer_addr, weight: 1, since: 0, key };
-        let joined = topology.amended(&Change::Join(member)).map_err(conflict)?;
+        let joined = topology.amended(&TopologyChange::Join(member)).map_err(conflict)?;
         let goal = balanced(&joined, joined.goal());
         Ok((rack.to_owned(), joined, goal))
     };

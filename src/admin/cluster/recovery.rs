@@ -3,7 +3,7 @@
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
-use rondo_protocol::topology::{Availability, Change, Topology, Voters};
+use rondo_protocol::topology::{Availability, Topology, TopologyChange, Voters};
 use rondo_shards::{NodeStatus, PeerStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ pub(super) fn plan(
     topology: &Topology,
     order: &RecoveryOrder,
     status: &NodeStatus,
-) -> Result<(Change, Value), Refusal> {
+) -> Result<(TopologyChange, Value), Refusal> {
     for name in &order.lost {
         place_of(topology, name)?;
         // A reachable node still counts as lost if it runs on a new, empty data directory.
@@ -70,7 +70,8 @@ pub(super) fn plan(
         }
     };
     let lost = topology.members.iter().filter(|member| is_lost(member.id()));
-    let change = Change::GiveUp { disks: lost.map(|member| member.disk).collect(), writes_off: order.write_off, by };
+    let change =
+        TopologyChange::GiveUp { disks: lost.map(|member| member.disk).collect(), writes_off: order.write_off, by };
     topology.amended(&change).map_err(conflict)?;
 
     let view = topology.view(status.view.me).map_err(conflict)?;

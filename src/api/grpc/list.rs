@@ -11,7 +11,7 @@ use futures_lite::{StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use rondo_client::{BadInput, Client, Error, Keys, KeysWanted, Options};
-use rondo_protocol::access::Action as Right;
+use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::{KEY_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT};
 use tokio::time::Instant;
 use tonic::Status;
@@ -86,7 +86,7 @@ impl Listing {
             (framing::encode(&KeysReply { keys, cursor }), next)
         };
         let page = execution.list(&wanted, &Options::new().keyspace(&self.keyspace), encode).await;
-        let right = Right::Read(self.keyspace.as_bytes());
+        let right = GuardedAction::Read(self.keyspace.as_bytes());
         let (page, next) = page.map_err(|error| self.rest.explain(Problem::of_read(&error), &self.head, right))?;
         self.wanted = next.map(|next| wanted.cursor(next));
         Ok(piece_of(&self.head, execution.space, page))

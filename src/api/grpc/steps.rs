@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rondo_client::{Action, BadInput, Condition, Context, Error, Level, Operation, Options};
-use rondo_protocol::access::Action as Right;
+use rondo_protocol::access::GuardedAction;
 use rondo_protocol::view::ConflictPolicy;
 
 use super::messages::condition::Holds;
@@ -72,9 +72,9 @@ impl Step {
     }
 
     /// The right that the operation requires.
-    pub(super) fn right(&self) -> Right<'_> {
+    pub(super) fn right(&self) -> GuardedAction<'_> {
         let keyspace = self.keyspace.as_bytes();
-        if self.is_read() { Right::Read(keyspace) } else { Right::Write(keyspace) }
+        if self.is_read() { GuardedAction::Read(keyspace) } else { GuardedAction::Write(keyspace) }
     }
 
     pub(super) fn problem(&self, error: &Error) -> Problem {

@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{Error, Operation, Outcome};
 use rondo_command_line::read_text;
-use rondo_protocol::access::Action;
+use rondo_protocol::access::GuardedAction;
 use serde::de::{IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
@@ -137,11 +137,11 @@ fn steps_of(body: &[u8]) -> Result<Vec<Step>, Problem> {
     decoded.into_iter().enumerate().map(step).collect()
 }
 
-fn right_of<'a>(operation: &Operation, keyspace: &'a str) -> Action<'a> {
+fn right_of<'a>(operation: &Operation, keyspace: &'a str) -> GuardedAction<'a> {
     match operation {
-        Operation::Get { .. } => Action::Read(keyspace.as_bytes()),
+        Operation::Get { .. } => GuardedAction::Read(keyspace.as_bytes()),
         Operation::Put { .. } | Operation::Delete { .. } | Operation::Change { .. } => {
-            Action::Write(keyspace.as_bytes())
+            GuardedAction::Write(keyspace.as_bytes())
         }
     }
 }

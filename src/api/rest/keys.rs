@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use rondo_client::{Action, Client, Condition, Context, Error, Get, Operation, Outcome, Receipt, Written};
-use rondo_protocol::access::Action as Right;
+use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::VALUE_BYTES_MAX;
 use serde_json::{Value, json};
 
@@ -67,14 +67,14 @@ pub(in crate::api) async fn serve(
                 Box::pin(watch::await_change(rest, head, (&keyspace, &key), wait)).await?;
             }
             let found = get(rest, head, (&keyspace, &key), &parameters).await;
-            found.map_err(|problem| rest.explain(problem, head, Right::Read(&keyspace)))
+            found.map_err(|problem| rest.explain(problem, head, GuardedAction::Read(&keyspace)))
         }
         Method::PUT | Method::DELETE | Method::POST if parameters.read.is_some() => {
             Err(Problem::bad_request("`r` is only valid for reads; use `w` for writes"))
         }
         Method::PUT | Method::DELETE | Method::POST => {
             let written = write(rest, head, body, (&keyspace, &key), &parameters).await;
-            written.map_err(|problem| rest.explain(problem, head, Right::Write(&keyspace)))
+            written.map_err(|problem| rest.explain(problem, head, GuardedAction::Write(&keyspace)))
         }
         _ => other_method(&head.method, "GET, HEAD, PUT, DELETE, POST"),
     }

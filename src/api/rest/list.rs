@@ -4,7 +4,7 @@ use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use rondo_client::{Keys, KeysWanted};
-use rondo_protocol::access::Action as Right;
+use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::KEY_PAGE_KEYS_MAX;
 use serde_json::{Value, json};
 
@@ -33,7 +33,8 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
         (exact(json!({ "keys": keys, "cursor": cursor }).to_string()), ())
     };
     let page = execution.list(&wanted, &parameters.of_read(keyspace), encode).await;
-    let (json, ()) = page.map_err(|error| rest.explain(Problem::of_read(&error), head, Right::Read(keyspace)))?;
+    let (json, ()) =
+        page.map_err(|error| rest.explain(Problem::of_read(&error), head, GuardedAction::Read(keyspace)))?;
     let kind = [(header::CONTENT_TYPE, "application/json")];
     Ok((kind, body_of(head, execution.space, vec![json], None)).into_response())
 }

@@ -9,7 +9,7 @@ use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::wire::client_message::encode_ping;
-use rondo_protocol::wire::hello::Login;
+use rondo_protocol::wire::hello::HelloLogin;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{
     BatchKind, ClientHello, ClientReply, DataAnswer, ErrorReply, ServerHello, decode_reply, encode_batch, encode_data,
@@ -42,7 +42,7 @@ impl RawClient {
 
     /// Connects and logs in as the user `name`, using the name as the password.
     pub fn user(server: SocketAddr, name: &str) -> RawClient {
-        let login = Login { user: name.to_owned(), password: name.to_owned() };
+        let login = HelloLogin { user: name.to_owned(), password: name.to_owned() };
         RawClient::open(server, &ClientHello { login: Some(login), ..ClientHello::new("test", None) })
             .expect("the user is let in")
             .0

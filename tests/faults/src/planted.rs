@@ -2,7 +2,7 @@
 //! disks write its page atomically. The enumerated power cuts and the simulator cover it.
 
 use clap::ValueEnum;
-use rondo_storage::planted::{Planted, plant_everywhere};
+use rondo_storage::planted::{StorageBug, plant_everywhere};
 
 /// A planted bug, as named on the command line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -18,11 +18,11 @@ impl Bug {
     /// Enables the bug in all threads of this process.
     pub fn plant(self) {
         plant_everywhere(Some(match self {
-            Bug::SkipStoreSync => Planted::SkipStoreSync,
-            Bug::SkipLogSync => Planted::SkipSync,
-            Bug::DropLogEarly => Planted::DropLogEarly,
-            Bug::AcceptTornTail => Planted::TornTailAccepted,
-            Bug::SkipChecksum => Planted::SkipCrc,
+            Bug::SkipStoreSync => StorageBug::SkipStoreSync,
+            Bug::SkipLogSync => StorageBug::SkipSync,
+            Bug::DropLogEarly => StorageBug::DropLogEarly,
+            Bug::AcceptTornTail => StorageBug::TornTailAccepted,
+            Bug::SkipChecksum => StorageBug::SkipCrc,
         }));
     }
 

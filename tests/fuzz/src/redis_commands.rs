@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use rondo_redis::{Arguments, ClientFacts, KeyRequest, KeyState, Moment, NodeFacts, Parser, Reply, Session, Step};
+use rondo_redis::{Arguments, ClientFacts, KeyRequest, KeyState, Moment, NodeFacts, Parser, Reply, RespSession, Step};
 
 /// Executes a stream of Redis commands and checks that each gets exactly one reply.
 pub fn redis_commands(stream: &[u8]) {
     let address = ([127, 0, 0, 1], 6379).into();
-    let mut session = Session::new(ClientFacts { id: 1, from: address, to: address, since: 0 }, false);
+    let mut session = RespSession::new(ClientFacts { id: 1, from: address, to: address, since: 0 }, false);
     let (mut parser, mut buffer, mut keys) = (Parser::default(), BytesMut::from(stream), BTreeMap::new());
     while let Ok(Some(length)) = parser.next(&buffer) {
         let arguments = parser.take(buffer.split_to(length).freeze());
@@ -20,7 +20,7 @@ pub fn redis_commands(stream: &[u8]) {
     }
 }
 
-fn handle(arguments: &Arguments, session: &mut Session, keys: &mut BTreeMap<Bytes, KeyState>, out: &mut Vec<u8>) {
+fn handle(arguments: &Arguments, session: &mut RespSession, keys: &mut BTreeMap<Bytes, KeyState>, out: &mut Vec<u8>) {
     let (moment, node) = (Moment { now: 1_700_000_000_000, ..Moment::default() }, NodeFacts::default());
     let step = session.handle(arguments, (&moment, &node), |_, _| true, out);
     let protocol = session.protocol();

@@ -17,7 +17,7 @@ use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{Ring, RingNode, VNodeBits};
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::gossip::{GossipMessage, NodeState, Version};
+use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeState};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::{PeerVersion, encode_envelope};
 
@@ -83,7 +83,7 @@ impl World {
         schedule.next_until(Instant::from_millis(1_000_000));
         let gossips = ids.iter().map(|id| {
             view.me = *id;
-            Gossip::new(&view, random.draw(), Version(1), schedule.now())
+            Gossip::new(&view, random.draw(), GossipVersion(1), schedule.now())
         });
         let gossips = gossips.collect();
         let mut world = World {

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::planted::{self as protocol, Planted as ProtocolBug};
-use rondo_storage::planted::{self as storage, Planted as StorageBug};
+use rondo_storage::planted::{self as storage, StorageBug};
 
 use crate::checkers::Violation;
 use crate::fault::FaultKind;

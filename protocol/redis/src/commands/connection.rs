@@ -26,7 +26,7 @@ pub enum ConnectionCommand {
     /// After `READWRITE`, they use the keyspace's read settings again.
     ReadOnly(bool),
     Hello(Hello),
-    Auth(Login),
+    Auth(RedisCredentials),
     Client(ClientCommand),
     /// `COMMAND`, with its arguments.
     Command(Arguments),
@@ -54,13 +54,13 @@ pub enum ConnectionCommand {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Hello {
     pub protocol: Option<Protocol>,
-    pub login: Option<Login>,
+    pub login: Option<RedisCredentials>,
     pub name: Option<Bytes>,
 }
 
 /// The name and password of a user.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
+pub struct RedisCredentials {
     pub user: String,
     pub password: String,
 }
@@ -78,7 +78,7 @@ pub enum ClientCommand {
     NoEffect,
 }
 
-impl core::fmt::Debug for Login {
+impl core::fmt::Debug for RedisCredentials {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "Login({}, …)", self.user)
     }
@@ -100,10 +100,10 @@ fn connection(command: ConnectionCommand) -> Parsed {
     Ok(Request::Connection(command))
 }
 
-impl Login {
+impl RedisCredentials {
     /// Parses the credentials of `AUTH` or `HELLO`. A single word is either `USER:PASSWORD`, as in rondo's other
     /// protocols, or the password of the user `default`.
-    fn of(words: &[&[u8]]) -> Option<Login> {
+    fn of(words: &[&[u8]]) -> Option<RedisCredentials> {
         let (user, password) = match words {
             [password] => match text(password).split_once(':') {
                 Some((user, password)) => (user.to_owned(), password.to_owned()),
@@ -112,7 +112,7 @@ impl Login {
             [user, password] => (text(user), text(password)),
             _ => return None,
         };
-        Some(Login { user, password })
+        Some(RedisCredentials { user, password })
     }
 }
 
@@ -165,7 +165,7 @@ pub(super) fn hello(arguments: &Arguments, _: &Moment) -> Parsed {
     while at < arguments.len() {
         match arguments.len() - at {
             3.. if arguments.is(at, "AUTH") => {
-                hello.login = Login::of(&[&arguments[at + 1], &arguments[at + 2]]);
+                hello.login = RedisCredentials::of(&[&arguments[at + 1], &arguments[at + 2]]);
                 at += 3;
             }
             2.. if arguments.is(at, "SETNAME") => {
@@ -183,7 +183,7 @@ pub(super) fn hello(arguments: &Arguments, _: &Moment) -> Parsed {
 
 pub(super) fn auth(arguments: &Arguments, _: &Moment) -> Parsed {
     let words: Vec<&[u8]> = arguments.from(1).collect();
-    connection(ConnectionCommand::Auth(Login::of(&words).ok_or(CommandError::SYNTAX)?))
+    connection(ConnectionCommand::Auth(RedisCredentials::of(&words).ok_or(CommandError::SYNTAX)?))
 }
 
 pub(super) fn client(arguments: &Arguments, _: &Moment) -> Parsed {

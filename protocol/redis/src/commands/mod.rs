@@ -19,7 +19,7 @@ use crate::key_command::KeyCommand;
 use crate::reply::{Protocol, Reply};
 
 pub(crate) use connection::ClientCommand;
-pub use connection::{ConnectionCommand, Hello, Login};
+pub use connection::{ConnectionCommand, Hello, RedisCredentials};
 pub use error::CommandError;
 pub use lists::{Flushed, KeyList, ListReply};
 pub(crate) use scripts::parse_in_script;

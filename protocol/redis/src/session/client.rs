@@ -1,6 +1,6 @@
 //! The `HELLO` and `CLIENT` commands.
 
-use super::Session;
+use super::RespSession;
 use crate::commands::{ClientCommand, CommandError, Hello};
 use crate::expiry::Moment;
 use crate::facts::NodeFacts;
@@ -8,7 +8,7 @@ use crate::info::{self, REDIS_VERSION};
 use crate::limits::CLIENT_NAME_BYTES_MAX;
 use crate::reply::{Protocol, Reply};
 
-impl Session {
+impl RespSession {
     pub(super) fn greet(&mut self, hello: Hello, node: &NodeFacts, out: &mut Vec<u8>) {
         self.protocol = hello.protocol.unwrap_or(self.protocol);
         if let Some(name) = hello.name {
@@ -39,7 +39,7 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
         let mut reply = Reply::new(out, self.protocol);
-        let line = |session: &Session| {
+        let line = |session: &RespSession| {
             let names = [0, 1, 2].map(|index: usize| &session.names[index][..]);
             let database = session.keyspace.strip_prefix("db").unwrap_or(&session.keyspace);
             let subscriptions = session.subscriptions.counts();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Transaction;
-use crate::commands::{Flushed, Hello, KeyList, KeyRequest, Login};
+use crate::commands::{Flushed, Hello, KeyList, KeyRequest, RedisCredentials};
 use crate::script::ScriptTask;
 
 /// One parsed command within a `MULTI` transaction that uses a single key.
@@ -28,12 +28,12 @@ pub enum Step {
     Keys(KeyRequest),
     /// Execute these commands if the watched key has not changed, and reply with an array.
     Execute(Box<Transaction>),
-    /// Add these keys to [`Session::watch`](crate::Session::watch), and reply `OK`.
+    /// Add these keys to [`Session::watch`](crate::RespSession::watch), and reply `OK`.
     Watch(Vec<Bytes>),
-    /// Check that this keyspace exists, call [`Session::select`](crate::Session::select), and reply `OK`.
+    /// Check that this keyspace exists, call [`Session::select`](crate::RespSession::select), and reply `OK`.
     Select(String),
-    /// Check the login, then call [`Session::log_in`](crate::Session::log_in) or reply with an error.
-    Login(Login, Option<Hello>),
+    /// Check the login, then call [`Session::log_in`](crate::RespSession::log_in) or reply with an error.
+    Login(RedisCredentials, Option<Hello>),
     /// `RESET` returned the session to its initial state, in which the client is not logged in.
     Reset,
     List(KeyList),

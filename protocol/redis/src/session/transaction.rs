@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Watch, select};
+use super::{WatchState, select};
 use crate::arguments::Arguments;
 use crate::commands::{ClientCommand, CommandError, ConnectionCommand, KeyAccess, Request};
 use crate::facts::RedisRules;
@@ -28,7 +28,7 @@ pub struct Transaction {
     keyspace: Arc<str>,
     changes_session: bool,
     has_scripts: bool,
-    watch: Watch,
+    watch: WatchState,
     /// Whether a command was refused while being queued, which makes `EXEC` fail the whole transaction.
     is_aborted: bool,
 }
@@ -55,7 +55,7 @@ impl Transaction {
             keyspace,
             changes_session: false,
             has_scripts: false,
-            watch: Watch::Nothing,
+            watch: WatchState::Nothing,
             is_aborted: false,
         }
     }
@@ -86,14 +86,14 @@ impl Transaction {
     }
 
     /// Handles `EXEC`: stops queueing and attaches the `WATCH` state. Fails if the transaction was aborted.
-    pub(super) fn close(mut self: Box<Self>, watch: Watch) -> Result<Box<Transaction>, CommandError> {
+    pub(super) fn close(mut self: Box<Self>, watch: WatchState) -> Result<Box<Transaction>, CommandError> {
         debug_assert!(!watch.is_being_read(), "EXEC waits for the version");
         if self.is_aborted {
             return Err(CommandError::ABORTED);
         }
         match watch.key() {
             Some((keyspace, key)) => self.scope.add(keyspace, key),
-            None if watch == Watch::Several => self.scope = TransactionScope::SeveralKeys,
+            None if watch == WatchState::Several => self.scope = TransactionScope::SeveralKeys,
             None => {}
         }
         self.watch = watch;
@@ -105,7 +105,7 @@ impl Transaction {
     }
 
     /// The `WATCH` state at the time of `EXEC`.
-    pub fn watch(&self) -> &Watch {
+    pub fn watch(&self) -> &WatchState {
         &self.watch
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 /// The `WATCH` state of a connection. Only single-key transactions can be conditional, so only one version is kept.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum Watch {
+pub enum WatchState {
     #[default]
     Nothing,
     /// A `WATCH` command is still reading the version of the key. `number` identifies that command.
@@ -20,19 +20,20 @@ pub enum Watch {
     Failed,
 }
 
-impl Watch {
+impl WatchState {
     /// Adds the keys of the `WATCH` command identified by `number`. If a key is returned, the caller must read its
-    /// version and pass it to [`Watch::finish`].
+    /// version and pass it to [`WatchState::finish`].
     pub fn add<'a>(&mut self, keyspace: &Arc<str>, keys: &'a [Bytes], number: u32) -> Option<&'a Bytes> {
         let first = keys.first()?;
         let is_another = self.key().is_some_and(|watched| watched != (keyspace, first));
         match self {
-            Watch::Several | Watch::Failed => {}
-            _ if is_another || keys.iter().any(|key| key != first) => *self = Watch::Several,
-            Watch::Reading { .. } | Watch::Key { .. } => {}
-            Watch::Nothing => {
+            WatchState::Several | WatchState::Failed => {}
+            _ if is_another || keys.iter().any(|key| key != first) => *self = WatchState::Several,
+            WatchState::Reading { .. } | WatchState::Key { .. } => {}
+            WatchState::Nothing => {
                 // Copy the key, because a slice would keep the whole receive buffer alive.
-                *self = Watch::Reading { keyspace: Arc::clone(keyspace), key: Bytes::copy_from_slice(first), number };
+                *self =
+                    WatchState::Reading { keyspace: Arc::clone(keyspace), key: Bytes::copy_from_slice(first), number };
                 return Some(first);
             }
         }
@@ -42,23 +43,23 @@ impl Watch {
     /// Stores the key's version, as read by the `WATCH` command whose number is `finished`. A `version` of `None` means
     /// that the read failed. Does nothing if `UNWATCH` has been called since.
     pub fn finish(&mut self, finished: u32, version: Option<[u64; 2]>) {
-        if let Watch::Reading { keyspace, key, number } = self
+        if let WatchState::Reading { keyspace, key, number } = self
             && *number == finished
         {
             let (keyspace, key) = (Arc::clone(keyspace), key.clone());
-            *self = version.map_or(Watch::Failed, |version| Watch::Key { keyspace, key, version });
+            *self = version.map_or(WatchState::Failed, |version| WatchState::Key { keyspace, key, version });
         }
     }
 
     pub(super) fn is_being_read(&self) -> bool {
-        matches!(self, Watch::Reading { .. })
+        matches!(self, WatchState::Reading { .. })
     }
 
     /// The only watched key, with its keyspace.
     pub(super) fn key(&self) -> Option<(&Arc<str>, &Bytes)> {
         match self {
-            Watch::Reading { keyspace, key, .. } | Watch::Key { keyspace, key, .. } => Some((keyspace, key)),
-            Watch::Nothing | Watch::Several | Watch::Failed => None,
+            WatchState::Reading { keyspace, key, .. } | WatchState::Key { keyspace, key, .. } => Some((keyspace, key)),
+            WatchState::Nothing | WatchState::Several | WatchState::Failed => None,
         }
     }
 }

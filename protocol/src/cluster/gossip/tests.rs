@@ -75,7 +75,7 @@ impl Village {
 fn settler(members: usize, place: usize, first: u32, now: Instant) -> Gossip {
     let mut view = view_of(members, 1);
     view.me = view.ring.nodes()[place].id;
-    Gossip::new(&view, place as u64, Version(first), now)
+    Gossip::new(&view, place as u64, GossipVersion(first), now)
 }
 
 #[test]
@@ -145,9 +145,9 @@ fn what_makes_no_sense_changes_nothing_and_is_answered_briefly() {
     let stranger = PeerShard { node: NodeId(1), shard: ShardIndex(0) };
     let state = NodeState { silent: vec![stranger], ..NodeState::new(9, u64::MAX, NonZeroU16::MAX) };
     let age = Duration::from_secs(u32::MAX.into());
-    let news = |node| News { node, version: Version(u32::MAX), age, state: state.clone() };
+    let news = |node| News { node, version: GossipVersion(u32::MAX), age, state: state.clone() };
     let message = GossipMessage {
-        versions: vec![Version(u32::MAX); 4000],
+        versions: vec![GossipVersion(u32::MAX); 4000],
         news: vec![news(NodeId(1)); GOSSIP_NEWS_MAX],
         wanted: vec![MemberIndex(u16::MAX); GOSSIP_NEWS_MAX],
     };
@@ -212,7 +212,7 @@ fn receive_details(
 ) -> Option<NodeDetails> {
     let teller = listener.members[1].node;
     let state = NodeState { details, ..NodeState::new(life, 1, NonZeroU16::MIN) };
-    let news = vec![News { node: teller, version: Version(version), age: Duration::ZERO, state }];
+    let news = vec![News { node: teller, version: GossipVersion(version), age: Duration::ZERO, state }];
     let message = GossipMessage { news, ..GossipMessage::default() };
     listener.on_message(teller, 1, message, Instant(1), &mut Letters::new());
     listener.said_by(teller).and_then(|said| said.details.clone())

@@ -13,7 +13,7 @@ use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::topology::readmission::is_copy;
-use crate::topology::{Change, Member, Topology, Voters};
+use crate::topology::{Member, Topology, TopologyChange, Voters};
 
 impl Agreement {
     /// The nodes that vote on the proposal.
@@ -50,7 +50,7 @@ impl Agreement {
     /// the lower epochs, so the other members would continue without this one. The proposal either completes the
     /// recovery, or moves all members to the promised epoch.
     pub(super) fn end_recovery(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
-        let change = Change::EndRecovery { epoch: self.promised_recovery() };
+        let change = TopologyChange::EndRecovery { epoch: self.promised_recovery() };
         if self.pending.iter().all(|change| change.change.by() == Voters::Keepers) {
             self.request(NOBODY, change, now, actions);
         }

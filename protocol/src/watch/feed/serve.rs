@@ -21,7 +21,7 @@ use super::scan::{self, ScanPosition};
 use super::tail::{FeedTail, TailPosition};
 use super::timeline::{SavedTimeline, Timeline};
 use super::{FeedFilter, FeedProgress, FeedStart, FeedStatus};
-use crate::access::Action;
+use crate::access::GuardedAction;
 use crate::boot::Boot;
 use crate::causality::Hlc;
 use crate::coordinator::context::{Context, CoreState};
@@ -240,7 +240,7 @@ pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state
     if view.epoch < query.epoch {
         return Err(Refusal::EpochTooOld);
     }
-    let may_read = view.access.allows(*principal, Action::Read(&filter.selection.keyspace));
+    let may_read = view.access.allows(*principal, GuardedAction::Read(&filter.selection.keyspace));
     let keyspace = view.keyspace(&filter.selection.keyspace).filter(|_| may_read).ok_or(Refusal::UnknownKeyspace)?;
     if (query.epoch, filter.node, filter.shard, filter.shards) != (view.epoch, view.me, state.index.0, state.shards) {
         return Err(Refusal::EpochTooOld);

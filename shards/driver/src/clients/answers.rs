@@ -15,7 +15,7 @@ use crate::histogram::Histogram;
 
 /// The outcome of a request for its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum AnswerOutcome {
     /// The request succeeded: the key was found, not found, or stored.
     Done,
     /// The request had no effect and is invalid: for example, its key is too long or its keyspace unknown.
@@ -26,11 +26,12 @@ pub enum Outcome {
     Unknown,
 }
 
-impl Outcome {
+impl AnswerOutcome {
     /// All outcomes, in the order of their discriminants.
-    pub const ALL: [Outcome; 4] = [Outcome::Done, Outcome::Invalid, Outcome::Refused, Outcome::Unknown];
+    pub const ALL: [AnswerOutcome; 4] =
+        [AnswerOutcome::Done, AnswerOutcome::Invalid, AnswerOutcome::Refused, AnswerOutcome::Unknown];
 
-    fn of(reply: &DataReply) -> Outcome {
+    fn of(reply: &DataReply) -> AnswerOutcome {
         match reply {
             DataReply::Found { .. }
             | DataReply::NotFound { .. }
@@ -39,11 +40,11 @@ impl Outcome {
             | DataReply::Conflict { .. }
             | DataReply::Edited { .. }
             | DataReply::Watched { .. }
-            | DataReply::Keys { .. } => Outcome::Done,
-            DataReply::PeerTooOld { .. } => Outcome::Refused,
-            DataReply::Refused { refusal, .. } if refusal.is_retryable() => Outcome::Refused,
-            DataReply::Refused { .. } => Outcome::Invalid,
-            DataReply::Unknown { .. } => Outcome::Unknown,
+            | DataReply::Keys { .. } => AnswerOutcome::Done,
+            DataReply::PeerTooOld { .. } => AnswerOutcome::Refused,
+            DataReply::Refused { refusal, .. } if refusal.is_retryable() => AnswerOutcome::Refused,
+            DataReply::Refused { .. } => AnswerOutcome::Invalid,
+            DataReply::Unknown { .. } => AnswerOutcome::Unknown,
         }
     }
 }
@@ -69,8 +70,8 @@ pub struct KeyspaceAnswers {
     /// The keyspace's name. The entry shared by all keyspaces without their own counters is called `(other)`, which is
     /// not a valid keyspace name.
     pub name: Arc<str>,
-    /// Requests for single keys, by [`RequestKind`] and [`Outcome`].
-    pub requests: [[u64; Outcome::ALL.len()]; RequestKind::ALL.len()],
+    /// Requests for single keys, by [`RequestKind`] and [`AnswerOutcome`].
+    pub requests: [[u64; AnswerOutcome::ALL.len()]; RequestKind::ALL.len()],
     /// Requests that did not reach their quorum.
     pub quorum_failures: u64,
     /// Time from reading a frame to sending its reply, by [`RequestKind`]. A batch counts for the keyspace of its first key.
@@ -126,15 +127,15 @@ impl ReplyCounters {
     /// Counts gets that have found a value.
     pub(super) fn count_found(&mut self, keyspace: KeyspacePlace, count: u32) {
         let gets = &mut self.keyspaces[usize::from(keyspace.0)].requests[RequestKind::Get as usize];
-        gets[Outcome::Done as usize] += u64::from(count);
+        gets[AnswerOutcome::Done as usize] += u64::from(count);
     }
 
     /// Counts the answer to one request.
     pub fn count(&mut self, keyspace: KeyspacePlace, asked: RequestKind, reply: &DataReply) {
         let answers = &mut self.keyspaces[usize::from(keyspace.0)];
-        let outcome = Outcome::of(reply);
+        let outcome = AnswerOutcome::of(reply);
         answers.requests[asked as usize][outcome as usize] += 1;
-        answers.quorum_failures += u64::from(outcome == Outcome::Unknown);
+        answers.quorum_failures += u64::from(outcome == AnswerOutcome::Unknown);
         if let DataReply::Refused { refusal, .. } = reply {
             answers.quorum_failures += u64::from(*refusal == Refusal::NotEnoughReplicas);
             self.count_refusal(*refusal);

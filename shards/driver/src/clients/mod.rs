@@ -54,9 +54,9 @@ use rondo_protocol::view::Keyspace;
 use rondo_protocol::watch::{ChangesOutcome, ChangesRequest};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
-use rondo_redis::{Hello, Login};
+use rondo_redis::{Hello, RedisCredentials};
 
-pub use answers::{KeyspaceAnswers, KeyspacePlace, Outcome, ReplyCounters};
+pub use answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
 use binary::Reply;
 pub use calls::{Destination, RequestKind};
 pub use connection::Next;
@@ -68,7 +68,7 @@ use redis::RedisFront;
 pub(crate) use redis::database_keyspace;
 pub use redis::{RedisGreeting, RefusedLogin, ScriptCall};
 pub use requests::busy;
-pub use rondo_redis::{ClusterNodes, DatabaseKeys, NodeFacts, NodeState, RedisRules, database_of};
+pub use rondo_redis::{ClusterNodes, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
 pub use slow::{SlowRequest, SlowRequests};
 
 /// The connections that have completed the handshake, and their requests in progress.
@@ -97,7 +97,7 @@ pub enum ClientWork {
 }
 
 /// A Redis client's user name and password, plus the other `HELLO` arguments if it logs in with that command.
-pub type RedisLogin = (Login, Option<Hello>);
+pub type RedisLogin = (RedisCredentials, Option<Hello>);
 
 /// Counters of client connections and Redis commands since the start of the shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

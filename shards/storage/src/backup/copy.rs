@@ -12,7 +12,7 @@ use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
 use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::{CompactionSignal, Kind, Merged, Newest, RunDisk, RunWriter, Source, look};
 use crate::set_aside::unix_seconds;
@@ -102,7 +102,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
         let lsn = newest.entry.lsn;
         let is_unknown = !known.has(&newest);
-        let is_new = Lsn(part.after) < lsn || is_unknown && !is_planted(Planted::BackupSkipsFills);
+        let is_new = Lsn(part.after) < lsn || is_unknown && !is_planted(StorageBug::BackupSkipsFills);
         if !is_new || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
             on_key(token, 0)?;
             continue;

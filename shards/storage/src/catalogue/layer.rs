@@ -4,7 +4,7 @@ use super::CataloguedStore;
 use super::ranges::{WHOLE_RING, ranges_of};
 use crate::filter::KeyFilter;
 use crate::memtable::FrozenMemtable;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::{Accept, token_span};
 use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
@@ -16,7 +16,7 @@ impl CataloguedStore {
     /// Starts a task that changes the sorted store's keys in `ranges` by some means other than a checkpoint. First
     /// marks those ranges as out of date in the catalogue (the index of key names).
     fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
-        if is_planted(Planted::FillBypassesCatalogue) {
+        if is_planted(StorageBug::FillBypassesCatalogue) {
             return begin(&mut *self.store);
         }
         match self.before_change(ranges) {

@@ -15,7 +15,7 @@ use crate::limits::{
     CatalogueLimits,
 };
 use crate::memtable::FrozenMemtable;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::SortedStore;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -80,7 +80,7 @@ impl CatalogueWriter {
         self.values = table.values()?;
         let (mut open, is_whole) = OpenCatalogue::load(table, self.limits)?;
         let upto = store.durable_upto().map_err(io::Error::other)?;
-        let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(Planted::OutdatedCatalogueCounts);
+        let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(StorageBug::OutdatedCatalogueCounts);
         if !is_whole || !is_current || !store.losses().is_empty() {
             tracing::info!("the catalogue is behind the sorted store; updating it in the background");
             open.make_stale(WHOLE_RING);

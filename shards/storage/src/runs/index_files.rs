@@ -9,7 +9,7 @@ use super::outline::{Outline, OutlineBuilder};
 use super::run::Run;
 use super::side_file::{read_side_file, write_side_file};
 use crate::filter::{FilterBuilder, RunFilter};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use rkyv::util::AlignedVec;
 
 /// The name prefix of Bloom filter files. A filter file is named after its run, with this prefix in place of `run-`;
@@ -38,7 +38,7 @@ pub(super) fn read_filter<D: RunDisk>(disk: &D, run: &Run<D>) -> Option<RunFilte
     if run.stretches().is_empty() {
         return Some(FilterBuilder::default().finish(run.identity));
     }
-    let is_its = |filter: &RunFilter| filter.is_of(run.identity) || is_planted(Planted::ForeignFilterCounts);
+    let is_its = |filter: &RunFilter| filter.is_of(run.identity) || is_planted(StorageBug::ForeignFilterCounts);
     read(disk, &name_of(FILTER, &run.name), RunFilter::decode, is_its)
 }
 

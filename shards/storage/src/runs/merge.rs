@@ -10,7 +10,7 @@ use super::run_set::RunSet;
 use super::state::{Placement, StoreState, lock};
 use super::writer::RunWriter;
 use crate::limits::MERGE_AHEAD_BYTES;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::io;
 
@@ -72,7 +72,7 @@ impl<D: RunDisk> StoreState<D> {
                 if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.purge_at) {
                     copy_record(&mut merged, &newest, &mut writer)?;
                 } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
-                    && !is_planted(Planted::PurgeUncoversOlder)
+                    && !is_planted(StorageBug::PurgeUncoversOlder)
                 {
                     // Keep a removal marker while an older run still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
@@ -83,7 +83,7 @@ impl<D: RunDisk> StoreState<D> {
             // Planted bug (`CutLeavesGap`): the output run claims all tokens of the merge, even those beyond its last
             // record.
             let area =
-                Area { tokens: if is_planted(Planted::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
+                Area { tokens: if is_planted(StorageBug::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
             let (since, upto) = records_of(run_set, area);
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
             let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;

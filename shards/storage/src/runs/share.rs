@@ -5,7 +5,7 @@
 //! ignores the others.
 
 use super::format::{entries, write_entry};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::token_at;
 
 /// The shard that stores a token.
@@ -37,7 +37,7 @@ impl Share {
 
     pub(crate) fn has_token(&self, token: u128) -> bool {
         let vnode = token >> (u128::BITS - u32::from(self.vnode_bits));
-        self.has(vnode as u32) || is_planted(Planted::ForeignVnodesCount)
+        self.has(vnode as u32) || is_planted(StorageBug::ForeignVnodesCount)
     }
 
     /// Returns the virtual nodes that are in both sets, or `None` if there are none.

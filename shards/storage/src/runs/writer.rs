@@ -13,7 +13,7 @@ use super::side_file::remove_file;
 use crate::disk::{DiskFile, run_ready};
 use crate::filter::{FilterBuilder, RunFilter};
 use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
 use crate::sorted_store::token_at;
@@ -193,7 +193,7 @@ impl<D: RunDisk> RunWriter<D> {
         let mut first_page = footer.encode().to_vec();
         first_page.resize(PAGE_BYTES, 0);
         self.write_at(&first_page, 0)?;
-        if !is_planted(Planted::SkipStoreSync) {
+        if !is_planted(StorageBug::SkipStoreSync) {
             run_ready(self.file.sync_data())?;
         }
         let identity = identity_of(&footer, &directory);

@@ -6,7 +6,7 @@ use super::{ShardStore, bulk};
 use crate::cold_get::{ColdGet, ColdStep};
 use crate::filter::KeyFilter;
 use crate::memtable::{Entry, HashedKey, Memtable};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::scan::{Scan, Scanned};
 use crate::sorted_store::{SortedStoreError, Stored};
@@ -154,7 +154,7 @@ impl ShardStore {
     /// unchanged. Redirects the get to the store thread if the runs have changed since it began, or if its key is being
     /// imported.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
-        let is_stale = get.view.generation() != self.filter.generation() && !is_planted(Planted::StaleReadCached);
+        let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
         let step = if is_stale || is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
             ColdStep::Slow
         } else {

@@ -8,7 +8,7 @@
 
 use super::format::{BatchHeader, DATA_AT, SegmentHeader};
 use crate::limits::PAGE_BYTES;
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::{LogRecord, Lsn};
 
 /// The state of a segment after its last good batch.
@@ -78,7 +78,7 @@ impl<'a> SegmentReader<'a> {
     }
 
     fn read_batch(&mut self, rest: &'a [u8]) -> Result<Vec<(Lsn, LogRecord<'a>)>, String> {
-        let is_checked = !is_planted(Planted::SkipCrc);
+        let is_checked = !is_planted(StorageBug::SkipCrc);
         let header = BatchHeader::decode(rest)?;
         if is_checked {
             header.check(self.salt, rest)?;
@@ -98,7 +98,7 @@ impl<'a> SegmentReader<'a> {
 
     /// Planted bug, for tests: accepts, once, any records that can be parsed from the torn end of the segment.
     fn accept_torn(&mut self, rest: &'a [u8]) -> Option<Vec<(Lsn, LogRecord<'a>)>> {
-        if !is_planted(Planted::TornTailAccepted) {
+        if !is_planted(StorageBug::TornTailAccepted) {
             return None;
         }
         let header = BatchHeader::decode(rest).ok().filter(|header| header.first_lsn == self.next_lsn)?;

@@ -21,7 +21,7 @@ use super::{NEW_PATH, RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError};
 use crate::limits::{AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, PAGE_BYTES, WalLimits};
-use crate::planted::{Planted, is_planted};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 
 /// The state that a writer needs to continue a log. Recovery produces it, and the writer may use it with a different
@@ -244,7 +244,7 @@ impl<D: Disk> WalWriter<D> {
         self.disk.rename(path, &name).await.map_err(StorageError::io("name", &name))?;
         // Register the segment immediately: its file name is now in use, even if the next steps fail.
         self.position.segments.push(id);
-        if !is_planted(Planted::SkipDirSync) {
+        if !is_planted(StorageBug::SkipDirSync) {
             self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", &name))?;
         }
         self.replaces = false;
@@ -281,11 +281,11 @@ impl<D: Disk> WalWriter<D> {
 
 /// Writes a batch durably, unless a test has planted a bug.
 async fn write_batch<F: DiskFile>(file: &F, buffer: F::Buffer, offset: u64) -> std::io::Result<()> {
-    if is_planted(Planted::SkipSync) {
+    if is_planted(StorageBug::SkipSync) {
         return file.write_at(buffer, offset).await;
     }
     match file.write_durable_at(buffer, offset).await {
-        Err(_) if is_planted(Planted::RetryFailedSync) => file.sync_data().await,
+        Err(_) if is_planted(StorageBug::RetryFailedSync) => file.sync_data().await,
         outcome => outcome,
     }
 }

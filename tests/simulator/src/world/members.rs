@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use rondo_protocol::access::{PasswordHash, Rights, User};
 use rondo_protocol::node::{NodeId, ShardIndex};
-use rondo_protocol::topology::{Change, DurableState, Goal, Member, Topology, Voters};
+use rondo_protocol::topology::{DurableState, Goal, Member, Topology, TopologyChange, Voters};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
@@ -55,7 +55,7 @@ impl World {
         let member = cluster::member(seat, node.disk, self.profile.racks);
         let member = Member { peer_addr: node.address.clone(), key: Some(cluster::node_key(node.disk)), ..member };
         let since = self.cluster.latest().member(node.id).map_or(0, |known| known.since);
-        self.request(Change::Join(Member { since, ..member }));
+        self.request(TopologyChange::Join(Member { since, ..member }));
         self.nodes[seat.0].knocks_at = self.now() + KNOCK_INTERVAL;
         self.schedule.after(KNOCK_INTERVAL, Occurrence::Knock(seat));
     }
@@ -108,7 +108,7 @@ impl World {
         let disks: Vec<u64> = lost.map(|member| member.disk).collect();
         let left = members.len() - disks.len();
         let by = if members.len() / 2 < left { Voters::Members } else { Voters::WhoeverIsLeft };
-        self.wish_at(asked, Change::GiveUp { disks, writes_off: false, by });
+        self.wish_at(asked, TopologyChange::GiveUp { disks, writes_off: false, by });
     }
 
     /// Starts to persist a node's topology state, including its promises.
@@ -220,7 +220,7 @@ impl World {
         }
         let keys = latest.members.iter().map(|member| (member.disk, cluster::node_key(member.disk))).collect();
         let Some(seat) = self.somebody() else { return };
-        self.wish_at(seat, Change::SetAccess { known, wanted, keys });
+        self.wish_at(seat, TopologyChange::SetAccess { known, wanted, keys });
 
         let (key, of) = (cluster::node_key(1), ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) });
         let member = Member { name: "stranger".to_owned(), key: Some(key), ..cluster::member(seat, 1, 1) };
@@ -233,7 +233,7 @@ impl World {
     }
 
     /// An operator sends a topology change to a random serving member.
-    pub(super) fn request(&mut self, change: Change) {
+    pub(super) fn request(&mut self, change: TopologyChange) {
         if let Some(seat) = self.somebody() {
             self.wish_at(seat, change);
         }
@@ -245,7 +245,7 @@ impl World {
         (!asked.is_empty()).then(|| *self.random.pick(&asked))
     }
 
-    fn wish_at(&mut self, seat: Seat, change: Change) {
+    fn wish_at(&mut self, seat: Seat, change: TopologyChange) {
         let of = ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) };
         self.drive(of, "wish", |driver, now, out| driver.request(now, 1, change, out));
     }
@@ -280,7 +280,7 @@ impl World {
         if let Ok(goal) = latest.replaced(&old.to_string(), &new.to_string())
             && self.nodes[old.0].is_down()
         {
-            self.request(Change::Begin { epoch: latest.epoch, goal });
+            self.request(TopologyChange::Begin { epoch: latest.epoch, goal });
         }
     }
 
@@ -291,6 +291,6 @@ impl World {
         if steps.is_empty() {
             steps.push(latest.owners.clone());
         }
-        self.request(Change::Begin { epoch, goal: Goal { steps, ..aim } });
+        self.request(TopologyChange::Begin { epoch, goal: Goal { steps, ..aim } });
     }
 }

@@ -7,7 +7,7 @@ use rondo_driver::{Introduction, Shard as Driver, ShardJob, ShardParts};
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::ObjectKey;
-use rondo_protocol::topology::Change;
+use rondo_protocol::topology::TopologyChange;
 use rondo_protocol::view::Keyspace;
 use rondo_storage::{RecoverOptions, StoreLimits, WalLimits, recover};
 
@@ -118,7 +118,7 @@ impl World {
             }
             Fault::NewView => {
                 let known = self.cluster.latest().keyspace("lww").expect("it is never dropped");
-                self.request(Change::AlterKeyspace { wanted: known.clone(), known });
+                self.request(TopologyChange::AlterKeyspace { wanted: known.clone(), known });
             }
             Fault::Join { node } => self.knock(*node),
             Fault::Rebalance => self.rebalance(None),
@@ -128,12 +128,12 @@ impl World {
             Fault::Replicas { keyspace, copies } => {
                 if let Some(known) = self.cluster.latest().keyspace(keyspace) {
                     let wanted = Keyspace { replicas: *copies, ..known.clone() };
-                    self.request(Change::AlterKeyspace { known, wanted });
+                    self.request(TopologyChange::AlterKeyspace { known, wanted });
                 }
             }
             Fault::RenewKeyspace => self.renew_keyspace(),
             Fault::ChangeUsers => self.change_users(),
-            Fault::Abort => self.request(Change::Abort),
+            Fault::Abort => self.request(TopologyChange::Abort),
             Fault::Disconnect { node } => {
                 let broken = self.break_connections(*node);
                 self.coverage.met_times(FaultKind::Disconnect, broken);

@@ -10,7 +10,7 @@ use rondo_protocol::access::Principal;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::topology::{Change, Topology};
+use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
@@ -45,8 +45,8 @@ impl World {
     /// Drops the keyspace if it exists, and creates it otherwise.
     pub(crate) fn renew_keyspace(&mut self) {
         self.request(match self.has_passing() {
-            true => Change::DropKeyspace { name: KEYSPACE.to_owned() },
-            false => Change::CreateKeyspace(Keyspace::new(KEYSPACE, REPLICAS, ConflictPolicy::Lww)),
+            true => TopologyChange::DropKeyspace { name: KEYSPACE.to_owned() },
+            false => TopologyChange::CreateKeyspace(Keyspace::new(KEYSPACE, REPLICAS, ConflictPolicy::Lww)),
         });
     }
 

@@ -9,7 +9,7 @@ use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::Keyspace;
-use rondo_redis::{ClientFacts, NodeFacts, Session};
+use rondo_redis::{ClientFacts, NodeFacts, RespSession};
 
 use super::lanes::Lanes;
 use super::texts::append_error;
@@ -63,7 +63,7 @@ impl RedisFront {
             return connections.refuse(now.instant, |out| append_error("ERR max number of clients reached", out));
         }
         let facts = ClientFacts { id, from: greeting.from, to: greeting.to, since: now.wall.millis() };
-        let state = self.states.insert(RedisConnection::new(Session::new(facts, greeting.needs_login)));
+        let state = self.states.insert(RedisConnection::new(RespSession::new(facts, greeting.needs_login)));
         let codec = Codec::Redis { state, demand: Demand { needs_login: greeting.needs_login, ..Demand::default() } };
         let client = connections.all.insert(Connection::new(codec, Principal::Anonymous, now.instant));
         self.states.get_mut(state).expect("it was just inserted").client = client;

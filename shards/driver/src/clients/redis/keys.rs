@@ -8,7 +8,7 @@ use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, RequestOptions};
-use rondo_redis::{Joined, KeyCommand, KeyRequest, Lifetimes, Session, Step};
+use rondo_redis::{Joined, KeyCommand, KeyRequest, Lifetimes, RespSession, Step};
 
 use super::commands::{BEGUN, Progress};
 use super::keyspaces::lifetimes_of;
@@ -206,7 +206,7 @@ impl Binding {
 
 /// Returns the request options for a Redis read. After `WATCH`, a read needs a majority, because `EXEC` guarantees that
 /// the values read are current.
-pub(super) fn read_options(session: &Session, keyspace: &Keyspace) -> RequestOptions {
+pub(super) fn read_options(session: &RespSession, keyspace: &Keyspace) -> RequestOptions {
     let takes_any_copy = (session.reads_own_copy() || keyspace.read == Level::One) && !session.is_watching();
     RequestOptions { takes_any_copy, ..RequestOptions::default() }
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use rondo_protocol::access::{Action, Principal};
+use rondo_protocol::access::{GuardedAction, Principal};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::Refusal;
 use rondo_redis::{
-    CommandError, Flushed, KeyAccess, Lifetimes, Moment, Reply, Step, TransactionScope, Watch, database_of,
+    CommandError, Flushed, KeyAccess, Lifetimes, Moment, Reply, Step, TransactionScope, WatchState, database_of,
 };
 
 use super::RedisClient;
@@ -85,7 +85,7 @@ impl RedisClient<'_> {
 
     fn refuse(&mut self, step: &Step, error: &str) -> Resolved<'static> {
         if self.state.keyspace_until.take().is_some() && matches!(step, Step::Watch(_)) {
-            *self.state.session.watch() = Watch::Failed;
+            *self.state.session.watch() = WatchState::Failed;
         }
         self.fail_running_transaction();
         self.fail(error);
@@ -108,8 +108,8 @@ impl RedisClient<'_> {
 
 pub(super) fn is_allowed(view: &ClusterView, principal: Principal, keyspace: &str, access: KeyAccess) -> bool {
     let action = match access {
-        KeyAccess::Read => Action::Read(keyspace.as_bytes()),
-        KeyAccess::Write => Action::Write(keyspace.as_bytes()),
+        KeyAccess::Read => GuardedAction::Read(keyspace.as_bytes()),
+        KeyAccess::Write => GuardedAction::Write(keyspace.as_bytes()),
     };
     view.access.allows(principal, action)
 }

@@ -52,7 +52,7 @@ mod turns;
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
-use rondo_redis::{Arguments, Session, Step, Transaction};
+use rondo_redis::{Arguments, RespSession, Step, Transaction};
 
 use super::Connections;
 use super::codec::{Demand, Wish};
@@ -73,7 +73,7 @@ use tasks::{FollowUp, Task};
 #[derive(Debug)]
 struct RedisConnection {
     client: Ticket,
-    session: Session,
+    session: RespSession,
     input: Input,
     /// The next command, which cannot begin yet.
     held: Option<Held>,
@@ -87,7 +87,7 @@ struct RedisConnection {
     is_exclusive: bool,
     /// The state needed to undo a pending `EXEC`: its command number, and the Redis session as it was before. That
     /// session is restored if the transaction is not applied.
-    rollback: Option<(u32, Box<Session>)>,
+    rollback: Option<(u32, Box<RespSession>)>,
     /// The topology epoch in which the Redis command `WATCH` read its key.
     watch_epoch: u64,
     /// The deadline until which the held command waits for its keyspace to exist.
@@ -128,7 +128,7 @@ pub(super) struct RedisClient<'a> {
 }
 
 impl RedisConnection {
-    fn new(session: Session) -> RedisConnection {
+    fn new(session: RespSession) -> RedisConnection {
         RedisConnection {
             client: Ticket::from_u64(0),
             input: Input::new(session.needs_login()),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rondo_protocol::now::Now;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_redis::{
-    CommandError, KeyAccess, Queued, ScriptTask, ScriptTransaction, Step, Transaction, TransactionScope, Watch,
+    CommandError, KeyAccess, Queued, ScriptTask, ScriptTransaction, Step, Transaction, TransactionScope, WatchState,
 };
 
 use super::commands::{BEGUN, Progress};
@@ -34,8 +34,8 @@ impl RedisClient<'_> {
         // intervening writes.
         let may_be_swept = self.state.watch_epoch < view.sweeps.swept.epoch;
         match (transaction.scope(), transaction.watch(), register) {
-            (_, Watch::Failed, _) => self.reply(|reply| reply.null_array()),
-            (TransactionScope::SeveralKeys, Watch::Key { .. } | Watch::Several, _) => {
+            (_, WatchState::Failed, _) => self.reply(|reply| reply.null_array()),
+            (TransactionScope::SeveralKeys, WatchState::Key { .. } | WatchState::Several, _) => {
                 self.fail(
                     "CROSSSLOT a transaction with WATCH may use only one key in rondo, but this one uses several",
                 );
@@ -43,12 +43,14 @@ impl RedisClient<'_> {
             (TransactionScope::SeveralKeys, ..) if self.shared.node.rules.has_atomic_multi => {
                 self.fail("CROSSSLOT a transaction may use only one key with redis-multi = \"one-key\"");
             }
-            (_, Watch::Key { version, .. }, _) if register.is_none() || may_be_swept && is_of_absent_key(*version) => {
+            (_, WatchState::Key { version, .. }, _)
+                if register.is_none() || may_be_swept && is_of_absent_key(*version) =>
+            {
                 self.reply(|reply| reply.null_array());
             }
             // Even a transaction that only reads is an edit, which needs the right to write.
             (TransactionScope::OneKey { key, .. }, watch, Some(keyspace))
-                if *watch != Watch::Nothing || is_allowed(view, principal, &keyspace.name, KeyAccess::Write) =>
+                if *watch != WatchState::Nothing || is_allowed(view, principal, &keyspace.name, KeyAccess::Write) =>
             {
                 let key = key.clone();
                 return self.begin_atomic(transaction, (keyspace, key), now, view);
@@ -74,7 +76,7 @@ impl RedisClient<'_> {
         if transaction.has_scripts() && self.state.lanes.has(object_key.token()) {
             return self.hold(Held::Step(Step::Execute(transaction)));
         }
-        let watched = if let Watch::Key { version, .. } = transaction.watch() { Some(*version) } else { None };
+        let watched = if let WatchState::Key { version, .. } = transaction.watch() { Some(*version) } else { None };
         let before = transaction.changes_session().then(|| Box::new(self.state.session.clone()));
         let has_scripts = transaction.has_scripts();
         let queued = match self.parse_all(*transaction, now, view) {
