@@ -115,7 +115,8 @@ pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
         let verb = if arguments.dry_run { "would be written" } else { "written" };
         let rejected = if rejected == 0 { String::new() } else { format!("; {} rejected", HumanCount(rejected)) };
         let (keys, place) = (HumanCount(keys), destination.name());
-        eprint_line(format!("{keys} keys of keyspace {keyspace} {verb} to {place} ({time:.1?}){rejected}"));
+        let plural = if keys.0 == 1 { "" } else { "s" };
+        eprint_line(format!("{keys} key{plural} of keyspace {keyspace} {verb} to {place} ({time:.1?}){rejected}"));
     }
     Ok(if rejected == 0 { Exit::Done } else { Exit::BadInput })
 }
