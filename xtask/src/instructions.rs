@@ -107,6 +107,8 @@ fn count(case: &str) -> Result<u64, String> {
     let mut valgrind = Command::new("valgrind");
     // `--log-fd=1` sends valgrind's own messages to stdout too.
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--toggle-collect=*measured*", "--log-fd=1"]);
+    // Valgrind runs one thread at a time. By default, a thread of the store that spins can keep the others waiting.
+    valgrind.arg("--fair-sched=yes");
     let printed = output(valgrind.arg(release("rondo-instructions")).arg(case).env("GLIBC_TUNABLES", COPYING))?;
     let printed = String::from_utf8_lossy(&printed);
     let requests = printed.lines().find_map(|line| line.strip_suffix(" requests")?.parse::<u64>().ok());
