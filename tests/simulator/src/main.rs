@@ -2,6 +2,7 @@
 //!
 //! Each failure is printed with the command that reproduces it.
 
+use std::panic::{catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -91,9 +92,7 @@ fn main() -> ExitCode {
             run(from..from + seeds, jobs.max(1), verbose, trace.then_some(tail))
         }
         Command::Planted { .. } if !cfg!(feature = "planted") => {
-            eprintln!(
-                "this build has no planted bugs: cargo run --release -p rondo-simulator --features planted -- planted"
-            );
+            eprintln!("this build has no planted bugs: cargo simulate planted");
             ExitCode::from(2)
         }
         Command::Planted { only, seeds } => planted(only.as_deref(), seeds),
@@ -115,7 +114,12 @@ fn run(seeds: core::ops::Range<u64>, jobs: usize, verbose: bool, tail: Option<us
                     if seed >= end || stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    if sender.send((seed, simulation::run_seed(seed, tail.is_some()))).is_err() {
+                    let report = catch_unwind(|| simulation::run_seed(seed, tail.is_some())).unwrap_or_else(|panic| {
+                        stop.store(true, Ordering::Relaxed);
+                        print_repeat(seed);
+                        resume_unwind(panic)
+                    });
+                    if sender.send((seed, report)).is_err() {
                         return;
                     }
                 }
@@ -126,7 +130,7 @@ fn run(seeds: core::ops::Range<u64>, jobs: usize, verbose: bool, tail: Option<us
     });
     if let Some((seed, report)) = failed {
         print_failure(&report, tail);
-        println!("repeat: cargo run --release -p rondo-simulator -- run --seeds 1 --from {seed} --trace");
+        print_repeat(seed);
         return ExitCode::FAILURE;
     }
     println!("{total}");
@@ -138,6 +142,10 @@ fn run(seeds: core::ops::Range<u64>, jobs: usize, verbose: bool, tail: Option<us
             ExitCode::FAILURE
         }
     }
+}
+
+fn print_repeat(seed: u64) {
+    println!("repeat: cargo simulate run --seeds 1 --from {seed} --trace");
 }
 
 fn gather(

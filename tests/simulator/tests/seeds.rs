@@ -4,10 +4,7 @@ use rondo_simulator::simulation::run_seed;
 
 fn check(seed: u64) {
     let report = run_seed(seed, false);
-    assert_eq!(
-        report.violation, None,
-        "seed {seed}: cargo run --release -p rondo-simulator -- run --seeds 1 --from {seed} --trace"
-    );
+    assert_eq!(report.violation, None, "seed {seed}: cargo simulate run --seeds 1 --from {seed} --trace");
 }
 
 #[test]

@@ -63,7 +63,7 @@ pub const STEPS: &[Step] = &[
             "package -q --allow-dirty --no-verify -p rondo-checksum -p rondo-prefetch -p rondo-protocol -p rondo-client",
         ),
     ),
-    step("release", Action::Cargo("build --release -q -p rondo-simulator -p rondo-faults --features planted")),
+    step("release", Action::Cargo("build-checked -q -p rondo-simulator -p rondo-faults")),
     step("instructions", Action::Call(instructions::check)),
     step("seeds", Action::Release("rondo-simulator run --seeds SEEDS --from FROM")),
     step("planted", Action::Release("rondo-simulator planted")),
