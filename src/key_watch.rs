@@ -46,21 +46,34 @@ type Named<'a> = (&'a str, &'a KeyReport);
 impl KeyWatch {
     /// Starts a thread that periodically compares the members' encryption keys, until the node has stopped.
     pub(crate) fn start(self: Arc<KeyWatch>, lifecycle: Arc<Lifecycle>) -> io::Result<()> {
+        let mut answers = BTreeMap::new();
+        // The first status after a restart must not suggest that all members have the new key.
+        self.compare(&answers, &lifecycle);
         let watch = move || {
-            let mut answers = BTreeMap::new();
-            while let Some((status, own)) = lifecycle.with_node(|node| (node.status(), KeyReport::of(node))) {
+            while let Some(status) = lifecycle.with_node(Node::status) {
                 refresh(&mut answers, &status, &lifecycle);
-                let others = status
-                    .peers
-                    .iter()
-                    .filter_map(|peer| Some((&*peer.name, answers.get(&peer.node)?.report.as_ref()?)));
-                let members: Vec<Named<'_>> = std::iter::once((&*status.name, &own)).chain(others).collect();
-                lifecycle.with_node(|node| node.set_key_apart(is_apart(&own, &members)));
-                *self.lock() = warnings_of(&members);
+                self.compare(&answers, &lifecycle);
                 std::thread::sleep(KEYS_COMPARED_EVERY);
             }
         };
         std::thread::Builder::new().name("keys".to_owned()).spawn(watch).map(drop)
+    }
+
+    /// Updates the warnings and the node's health from the members' answers.
+    fn compare(&self, answers: &BTreeMap<NodeId, MemberAnswer>, lifecycle: &Lifecycle) {
+        let Some((status, own)) = lifecycle.with_node(|node| (node.status(), KeyReport::of(node))) else { return };
+        let others =
+            status.peers.iter().filter_map(|peer| Some((&*peer.name, answers.get(&peer.node)?.report.as_ref()?)));
+        let members: Vec<Named<'_>> = std::iter::once((&*status.name, &own)).chain(others).collect();
+        lifecycle.with_node(|node| node.set_key_apart(is_apart(&own, &members)));
+        let mut warnings = warnings_of(&members);
+        let silent = status.peers.iter().filter(|peer| !answers.contains_key(&peer.node));
+        let silent: Vec<&str> = silent.map(|peer| &*peer.name).collect();
+        if 1 < own.fingerprints.len() && !silent.is_empty() {
+            warnings
+                .push(format!("the cluster key of {} is not known yet: do not remove any key yet", silent.join(", ")));
+        }
+        *self.lock() = warnings;
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {

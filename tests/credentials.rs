@@ -74,6 +74,7 @@ fn status_follows_a_change_of_the_cluster_key_and_names_the_node_that_it_has_mis
     assert!(eventually(|| warnings_of(&cluster.nodes()[0]).is_empty()), "{}", warnings_of(&cluster.nodes()[0]));
     // The others know only its second key.
     restart_with_keys(&mut cluster, 0, "ba", true);
+    assert!(warnings_of(&cluster.nodes()[0]).contains("do not remove any key yet"), "from the first status on");
     assert!(warns(&cluster, "the first cluster key differs"));
     assert!(eventually(|| status(&cluster).0), "{}", status(&cluster).1);
     for (index, keys) in [(1, "ba"), (0, "b"), (1, "b")] {
