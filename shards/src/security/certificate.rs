@@ -72,7 +72,7 @@ pub struct CertificateFiles {
 /// Why the operator's certificate files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    #[error("{path} contains no {wanted} in PEM format: {source}", path = path.display())]
+    #[error("cannot read a {wanted} in PEM format from {path}: {source}", path = path.display())]
     Unreadable { path: PathBuf, wanted: &'static str, source: pem::Error },
     #[error("{path} contains no certificate in PEM format", path = path.display())]
     NoCertificate { path: PathBuf },

@@ -171,7 +171,9 @@ fn remedy_for(error: &io::Error) -> &'static str {
         io::ErrorKind::PermissionDenied => "Grant this user the required permission, or choose another directory",
         io::ErrorKind::StorageFull => "Free some space on that disk, or choose a directory on another disk",
         io::ErrorKind::QuotaExceeded => "Free up quota on that disk, or have the quota raised",
-        io::ErrorKind::ReadOnlyFilesystem => "Mount it writable, or choose another directory",
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "Mount it writable (under systemd: add it to `ReadWritePaths=`), or choose another directory"
+        }
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => "Specify a directory",
         _ => "Check the disk",
     }
