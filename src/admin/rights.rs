@@ -100,7 +100,7 @@ mod tests {
         let request = request.body(Body::empty()).expect("a request");
         // The guard never waits. A handler may wait for the node, which does not exist here.
         let answer = TowerToHyperService::new(router.clone()).call(request);
-        match tokio::time::timeout(std::time::Duration::from_secs(2), answer).await {
+        match tokio::time::timeout(std::time::Duration::from_millis(100), answer).await {
             Ok(answer) => answer.expect("it cannot fail"),
             Err(_) => axum::response::IntoResponse::into_response(StatusCode::GATEWAY_TIMEOUT),
         }
