@@ -39,8 +39,8 @@ struct Open {
     request: DataRequest,
 }
 
-/// Pending operations, grouped by their first-choice target (node and shard), their kind and their TTL. Each value
-/// holds the group's targets in the order in which to try them, and its operations.
+/// Pending operations, grouped by their first-choice target (node and shard), their kind and their TTL. Each group has
+/// a list of targets, in the order in which to try them, and a list of operations.
 type Groups = AHashMap<(Option<Target>, BatchKind, Option<Duration>), (Vec<Target>, Vec<Open>)>;
 
 /// A group of operations that are sent together in one protocol frame.
@@ -170,17 +170,17 @@ fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outc
     Err(Error::Refused { refusal: Refusal::Busy, retry_after: None })
 }
 
-/// Returns true if `result`, from a retry, should replace `before`, from an earlier attempt. There are two exceptions
-/// to replacing it. An expired deadline never replaces an earlier error. For a write, "nothing changed" never replaces
-/// "the write may have happened".
+/// Returns true if a retry's `result` should replace the earlier attempt's result, `before`. It should, with two
+/// exceptions. A deadline error does not replace an earlier error. For a write, "nothing changed" does not replace "the
+/// write may have happened".
 fn says_more(result: &Result<Outcome, Error>, before: &Result<Outcome, Error>, is_read: bool) -> bool {
     let (Err(error), Err(before)) = (result, before) else { return true };
     let is_over = matches!(error, Error::NotSent | Error::Refused { refusal: Refusal::DeadlinePassed, .. });
     !is_over && (is_read || error.changed() == Changed::Perhaps || before.changed() == Changed::Nothing)
 }
 
-/// Prepares to retry a register change that was refused with `NotRemembered`. That refusal means that the register has
-/// evicted too many clients to tell whether the change is a duplicate.
+/// Prepares to retry a register change that was refused with `NotRemembered`. A register remembers its recent clients
+/// to detect duplicate changes. The refusal means that it has forgotten too many of them to check this change.
 ///
 /// No earlier attempt of the change can have been applied, so it is safe to send it again. This function reads the key
 /// and returns the request with the fresh causal context, which proves to the register that the change is new.

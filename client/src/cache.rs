@@ -74,7 +74,7 @@ struct CacheSlice {
 #[derive(Clone, Debug)]
 struct Entry {
     strength: Strength,
-    /// When the get was sent. The entry's age counts from here.
+    /// When the get that returned this cached result was sent. The age of the result is measured from this time.
     asked_at: Duration,
     /// When the first of the cached values expires (TTL). The entry is invalid from then on.
     expires_at: Duration,
@@ -94,14 +94,15 @@ struct Asked {
 pub(crate) enum CacheLookup<'a> {
     /// A hit: the cached result is recent enough.
     Answer(Get),
-    /// Another caller's get for this key is in flight and is recent enough to share. The channel delivers its result.
-    /// If that get ends without a result, this caller must send its own.
+    /// Another caller's get for this key is in flight, and is recent enough to share. The channel delivers the result
+    /// of that get. If the channel closes without a result, this caller must send a get itself.
     Coming(watch::Receiver<Option<Get>>),
     /// A miss: the caller must send the get and report its result.
     Nothing(CacheMiss<'a>),
 }
 
-/// A get in flight after a cache miss. Other readers may wait for its result.
+/// A handle to the get that a caller sends after a cache miss. Other callers that read the same key may wait for its
+/// result.
 #[derive(Debug)]
 pub(crate) struct CacheMiss<'a> {
     cache: &'a Cache,

@@ -212,9 +212,9 @@ impl Client {
 
     /// Like [`Client::batch`], but lets the caller limit the memory that results use.
     ///
-    /// `admit` gets the index and the outcome of each get, and of each change that was not made, as soon as it arrives.
-    /// If it returns false, the outcome is dropped, and the result is [`Refusal::Busy`]. Values
-    /// are slices of a larger receive buffer, which `admit` may replace by copies.
+    /// `admit` is called with the index and the outcome of each get, and of each change that was not made, as soon as
+    /// the outcome arrives. If `admit` returns false, the outcome is dropped, and the result is [`Refusal::Busy`]. The
+    /// values in an outcome are slices of a larger receive buffer; `admit` may replace them with copies.
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub async fn batch_within(
         &self,
@@ -299,7 +299,8 @@ impl Client {
         &self.pool
     }
 
-    /// The settings of the keyspace of `options`. Refreshes the topology first if the keyspace is not in it.
+    /// Returns the settings of the keyspace named in `options`. If the client's topology lacks that keyspace, the
+    /// topology is refreshed first.
     pub(crate) async fn keyspace(&self, options: &Options) -> Result<Keyspace, Error> {
         let find = |routing: Arc<Routing>| {
             routing.keyspaces().iter().find(|keyspace| keyspace.name.as_bytes() == options.keyspace).cloned()

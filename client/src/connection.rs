@@ -1,8 +1,8 @@
-//! One connection of the async client: a task that owns a socket and a session.
+//! One connection of the async client: a tokio task that owns a socket and its protocol state.
 //!
 //! Callers queue requests. The task encodes all queued requests, sends them with one write, and delivers replies as
-//! they arrive. When the connection ends, requests that were never encoded fail with a different error than those in
-//! flight, because they certainly had no effect.
+//! they arrive. When the connection ends, all unanswered requests fail. A request that was never encoded certainly had
+//! no effect, so it gets a different error than a request in flight.
 
 use core::time::Duration;
 use std::io;
@@ -42,7 +42,7 @@ pub(crate) enum Ask {
     Topology,
 }
 
-/// A request that waits in the queue of a connection's task, together with the caller that awaits the reply.
+/// A request that is queued for sending on a connection, together with the caller that awaits the reply.
 #[derive(Debug)]
 struct Command {
     ask: Ask,
@@ -56,7 +56,7 @@ struct Waiter {
     reply: oneshot::Sender<Result<AnyAnswer, Error>>,
 }
 
-/// A handle to the connection's task. The connection closes when the last handle is dropped.
+/// A handle to the tokio task that runs one connection. The connection closes when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     address: Arc<str>,
@@ -152,7 +152,7 @@ struct Opening {
     channel: Channel,
     session: Session<Waiter>,
     out: Vec<u8>,
-    /// The origin of the session's clock: all its times are measured from this instant.
+    /// The instant from which the connection's protocol state, `session`, measures all times.
     began_at: Instant,
 }
 

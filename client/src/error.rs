@@ -62,9 +62,11 @@ pub enum Error {
         /// The violation that was detected.
         reason: Arc<str>,
     },
-    /// The server closed the connection with an error, or rejected the request. Also returned if the login or the
-    /// node's certificate is refused, or a node is too old for the request: then nothing was executed, and
-    /// [`Error::changed`] is [`Changed::Nothing`].
+    /// The server closed the connection with an error, or rejected the request.
+    ///
+    /// This error is also returned if the node refuses the login, if the client refuses the node's certificate, or if a
+    /// node is too old for the request. In these three cases nothing was executed, and [`Error::changed`] is
+    /// [`Changed::Nothing`].
     #[error("{address}{} {reason}", if is_entry_refused(reason) { ":" } else { " ended the connection:" })]
     Rejected {
         /// The address of the node.
@@ -119,10 +121,10 @@ pub enum BadInput {
     NoAddress,
 }
 
-/// Prefixes of the reason text in [`Error::Rejected`]. `LOGIN_REFUSED` means that the node refused the login, and
-/// `NODE_REFUSED` that this client refused the node. They are not separate `Error` variants, because new variants would
-/// break programs that match the enum exhaustively.
+/// The prefix of the reason in [`Error::Rejected`] when a node has refused the login. The cases of that error are told
+/// apart by prefixes, because new `Error` variants would break programs that match the enum exhaustively.
 const LOGIN_REFUSED: &str = "login refused: ";
+/// The prefix of the reason in `Error::Rejected` when this client has refused a node.
 const NODE_REFUSED: &str = "not connected: ";
 /// The prefix of the reason in `Error::Rejected` when a node's version is too old for the request.
 const REQUEST_REFUSED: &str = "refused: ";
@@ -135,7 +137,8 @@ pub(crate) enum NotOpened {
     NodeRefused,
     /// The node is unreachable and may come back.
     Unreachable,
-    /// The node refused the login. Other nodes would too, unless one is partitioned and has an outdated list of users.
+    /// The node refused the login. The other nodes would refuse it too, unless a partition has left a node with an
+    /// outdated list of users.
     LoginRefused,
 }
 
@@ -212,8 +215,8 @@ impl Error {
     }
 
     /// Whether the same call may succeed later. This does not mean that a retry is safe: after [`Changed::Perhaps`] the
-    /// write may be applied twice. In a last-write-wins keyspace that is a later write of the same value; in a siblings
-    /// keyspace it may add a second sibling.
+    /// write may be applied twice. In a last-write-wins keyspace, the duplicate is a later write of the same value. In
+    /// a siblings keyspace, the duplicate may add a second sibling.
     pub fn is_retryable(&self) -> bool {
         match self {
             Error::Refused { refusal, .. } => refusal.is_retryable(),

@@ -67,9 +67,9 @@ pub enum FeedEvent {
     Progress {
         /// The position from which the feed can resume. Store it only after the earlier events have been applied.
         cursor: FeedCursor,
-        /// The time up to which the feed is complete, on this process's clock. Every write that a strict majority of
-        /// replicas acknowledged before this time is covered by an earlier event. The time does not advance while keys
-        /// move between nodes.
+        /// The time up to which the feed is complete, on this process's clock. If a strict majority of replicas
+        /// acknowledged a write before this time, the feed has already delivered an event that covers the write. The
+        /// time does not advance while keys move between nodes.
         current: Option<std::time::Instant>,
     },
 }
@@ -99,8 +99,8 @@ impl FeedWanted {
         self
     }
 
-    /// Selects part `index` of `count`, counted from 0, so that several consumers can divide the keys. Each key belongs
-    /// to exactly one part, by its hash.
+    /// Splits the keys by hash into `count` disjoint parts, and selects part number `index`, counted from 0. This lets
+    /// several consumers divide the keys among themselves.
     #[must_use]
     pub fn part(mut self, index: u16, count: u16) -> FeedWanted {
         self.part = (index, count);

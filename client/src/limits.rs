@@ -14,24 +14,27 @@ pub const READ_BYTES: usize = 64 * 1024;
 pub const SEALED_READ_BYTES: usize = 48 * 1024;
 /// Time to open a connection and finish the handshake.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the client waits for a reply after the request's timeout. The server replies `Unknown` or `Refused` at the
-/// timeout itself, which is more informative than a local timeout.
+/// How long the client keeps waiting for a reply after the request's timeout has passed. At the timeout, the server
+/// replies `Unknown` or `Refused`, which tells the caller more than a local timeout would.
 pub const ANSWER_GRACE: Duration = Duration::from_millis(250);
 /// A connection is considered dead if replies are overdue by this long and nothing has arrived in that time.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// How long an address is tried last after a connection to it failed or was lost. If a request to it timed out instead,
-/// the period is as long as the caller waited, but at least this long. A node that rejected this client is not
-/// contacted at all during the period.
+/// How long the client avoids an address after a connection to it failed or was lost. An avoided address is tried after
+/// all others. If the connection was rejected, the address is not tried at all during this period.
+///
+/// After a request times out, the address is avoided for this period or for as long as the caller waited, whichever is
+/// longer.
 pub const ADDRESS_SHUNNED: Duration = Duration::from_secs(1);
-/// Maximum period for which an unreachable address is tried last. The period doubles with each failure, because each
-/// attempt may cost a caller [`CONNECT_TIMEOUT`].
+/// Maximum period for which an unreachable address is tried only after all others. The period doubles with each
+/// failure, because each attempt to connect may delay a caller by [`CONNECT_TIMEOUT`].
 pub const ADDRESS_SHUNNED_MAX: Duration = Duration::from_secs(30);
-/// Age at which the estimate of a node's clock is refreshed. It may have drifted by 5 ms by then.
+/// How old the client's estimate of a node's clock may get before it is refreshed. The estimate may have drifted by 5
+/// ms by then.
 pub const CLOCK_AGE_MAX: Duration = Duration::from_secs(5);
 /// Minimum interval between automatic topology refreshes.
 pub const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Maximum number of connections per client. Beyond it, a request for another shard is sent to a connected shard of the
-/// same node, which forwards it.
+/// Maximum number of connections per client. At this limit, a request for a shard without a connection is sent to a
+/// connected shard of the same node, which forwards the request.
 pub const CONNECTIONS_MAX: usize = 4096;
 /// Maximum number of pending watch requests on one connection; further ones use another connection. It is below
 /// [`IN_FLIGHT_MAX`] to leave capacity for requests that have timed out but still count as in flight.
@@ -45,13 +48,14 @@ pub const FEED_MEMORY_BYTES: usize = 32 * 1024 * 1024;
 pub const WATCHED_VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long the cache keeps watching a key for changes after the last get of that key.
 pub const WATCHED_KEY_KEPT: Duration = Duration::from_secs(60);
-/// Minimum interval between changes to the set of keys that the client's cache watches. Changes are limited because
-/// each one makes the replicas list the watched keys again.
+/// Minimum interval at which the client's cache adds keys to its watch or removes keys from it. The rate is limited
+/// because each such update makes the replicas list the watched keys again.
 pub const WATCHED_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum duration of the long polls that keep watched cache entries up to date. It applies even if gets set a very
 /// small `max_staleness`.
 pub const WATCHED_WAIT_MIN: Duration = Duration::from_millis(30);
-/// The most bytes that one watch or feed takes of a shared memory budget, unless a single value is larger.
+/// The maximum number of bytes that one watch or feed may reserve from a memory budget that it shares with others. A
+/// single larger value may exceed this limit.
 pub const SHARED_MEMORY_BYTES_EACH: u32 = 2 * 1024 * 1024;
 /// Default maximum number of keys in the cache of get results.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
@@ -69,8 +73,8 @@ pub const CONFLICT_BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// Upper limit of the backoff after conflicting register updates. It is short, so that a client with many conflicts is
 /// not starved by newly arriving clients.
 pub const CONFLICT_BACKOFF_MAX: Duration = Duration::from_millis(64);
-/// How long before the end of its lease a holder treats its lock as lost. The margin allows for clock skew: by another
-/// node's clock, the lease can expire this much earlier.
+/// A lock's holder treats the lock as lost this long before its lease ends. The margin allows for clock skew: by
+/// another node's clock, the lease can expire this much earlier.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(1);
 /// Shortest lease that a lock can have: the safety margin [`LEASE_MARGIN`], plus one second in which to renew the
 /// lease.

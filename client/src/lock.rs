@@ -45,7 +45,7 @@ pub struct Lock {
     renewal: JoinHandle<Result<bool, Error>>,
 }
 
-/// One holder's claim to a lock.
+/// The state that one client needs to acquire, renew and release a lock.
 #[derive(Debug)]
 struct Lease {
     client: Client,
@@ -155,8 +155,8 @@ impl Lock {
         self.valid_until.has_changed().is_ok() && Instant::now() < *self.valid_until.borrow()
     }
 
-    /// Returns a future that completes when the lock is lost. That happens one second before another client can acquire
-    /// it, unless the lock's key was deleted.
+    /// Returns a future that completes when the lock is lost. The lock counts as lost one second before another client
+    /// can acquire it. There is no such margin if the lock's key was deleted.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut valid_until = self.valid_until.clone();
         async move { while valid_until.changed().await.is_ok() {} }

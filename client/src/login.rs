@@ -106,8 +106,9 @@ impl Login {
         Ok(Login { tls: Some(Arc::new(config)), ..self })
     }
 
-    /// Asks each node for its certificate from the cluster's own CA (see `rondo cluster ca`), even if the node has
-    /// another one configured with `tls-cert`. Call it after [`Login::trust_pem`]; it has no effect without TLS.
+    /// Asks each node to present the certificate signed by the cluster's own CA (see `rondo cluster ca`), even if the
+    /// node's `tls-cert` setting names another certificate. Call it after [`Login::trust_pem`]; it has no effect
+    /// without TLS.
     #[must_use]
     pub fn request_cluster_certificate(mut self) -> Login {
         if let Some(config) = &mut self.tls {

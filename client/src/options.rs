@@ -122,14 +122,14 @@ impl Options {
         self
     }
 
-    /// Uses a watch to keep fresh the cached keys that are read with [`Options::max_staleness`]. A get then costs no
-    /// request, and each change of the key costs one. Changes become visible within milliseconds, and `max_staleness`
-    /// still bounds the age if nodes fail. Set it to a few seconds, because the watch polls each replica three times in
-    /// that period.
+    /// Makes the client watch the cached keys that are read with [`Options::max_staleness`], to keep them fresh. A get
+    /// then costs no request, and each change of the key costs one. Changes become visible within milliseconds. If
+    /// nodes fail, `max_staleness` still bounds the age of a result. Set `max_staleness` to a few seconds, because the
+    /// watch polls each replica three times in that period.
     ///
     /// Up to 1,024 keys and 16 MiB of values are watched per keyspace. A key stays watched for a minute after its last
-    /// get. A watch reads a strict majority, so it does not serve gets whose level is an explicit count above one, or
-    /// all replicas.
+    /// get. A watch reads a strict majority. It therefore does not serve a get that asks for all replicas or for an
+    /// explicit replica count above one.
     #[must_use]
     pub fn watched(mut self, is_watched: bool) -> Options {
         self.is_watched = is_watched;
@@ -139,8 +139,9 @@ impl Options {
     /// Sets the TTL of the value that a put or change writes. It must be greater than zero; [`Duration::MAX`] means no
     /// expiry. If unset, the keyspace's default TTL applies.
     ///
-    /// Nodes use their own clocks, so the value may expire half a second earlier or later. The holder of a lock must
-    /// therefore stop a second before it expires. Adding to a counter does not extend its TTL.
+    /// Nodes use their own clocks, so the value may expire half a second earlier or later. A program that uses the
+    /// value as a lock must therefore stop its work a second before the TTL ends. Adding to a counter does not extend
+    /// its TTL.
     #[must_use]
     pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Options {
         self.ttl = ttl.into();
@@ -159,7 +160,8 @@ impl Options {
         Ok(())
     }
 
-    /// Converts to wire options. The session adds the deadline, and the operation adds the TTL.
+    /// Converts these options to the form in which they are sent. The deadline and the TTL are added later: the
+    /// deadline by the connection's session, and the TTL for each operation.
     pub(crate) fn on_the_wire(&self) -> RequestOptions {
         RequestOptions { level: self.level, quorum: self.quorum, ..RequestOptions::default() }
     }

@@ -73,7 +73,8 @@ pub struct Written {
     /// answered.
     pub receipt: Receipt,
     /// The number of live versions of the key after the write. More than 1 means that the key has siblings, which this
-    /// writer may not have seen. A put with `context` would replace them too, so read and merge them first.
+    /// writer may not have seen. A put with the `context` of this result would replace those siblings too, so read and
+    /// merge them first.
     pub versions: u16,
 }
 
@@ -207,9 +208,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Converts the outcome to the kind that the caller requested. In a register keyspace, a put or delete is sent as a
-    /// register change. Unless `is_change` is true, an applied change is therefore converted back to `Written`, and a
-    /// conflict (an outdated context) to the error `BadContext`.
+    /// Converts the outcome to the kind of operation that the caller requested. This is needed because a put or delete
+    /// in a register keyspace is sent as a register change. `is_change` is false for such a put or delete. An applied
+    /// change then becomes `Written`, and a conflict (an outdated context) becomes the error `BadContext`.
     pub(crate) fn for_whom(self, is_change: bool) -> Result<Outcome, Error> {
         match self {
             Outcome::Change(Change { is_made: false, .. }) if !is_change => {

@@ -23,8 +23,8 @@ use crate::retry::{RetryBudget, RetryPolicy};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
 
-/// The slot for the connection to one target. The first caller opens the connection while the others wait for the
-/// slot's mutex.
+/// Holds the connection to one target (a shard of a node), if there is one. The first caller opens the connection while
+/// other callers wait for the mutex.
 pub(crate) type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 #[derive(Debug)]
@@ -38,8 +38,8 @@ pub(crate) struct Pool {
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     places: Mutex<AHashMap<Target, Place>>,
-    /// The connection slots for `CHANGES` requests (the long polls of watches and feeds). Each request in progress
-    /// holds a reference to its slot.
+    /// For each target, the connections that are reserved for `CHANGES` requests, the long polls of watches and feeds.
+    /// Each request in progress holds a reference to the `Place` that stores its connection.
     watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
     /// Addresses that recently failed or timed out.
     shunned: Mutex<AHashMap<Arc<str>, Shunned>>,
@@ -190,7 +190,7 @@ impl Pool {
         self.connection_in(&self.place(target), target).await
     }
 
-    /// The open connection in `place`, or a new one to `target`.
+    /// Returns the connection stored in `place` if it is open. Otherwise opens a new connection to `target`.
     pub(crate) async fn connection_in(&self, place: &Place, target: &Target) -> Result<Connection, Error> {
         let was_shunned = self.is_shunned(&target.address);
         let mut place = place.lock().await;
@@ -238,8 +238,9 @@ impl Pool {
         places.entry(target.clone()).or_default().clone()
     }
 
-    /// Returns a connection slot for `target` that has capacity for another `CHANGES` (long poll) request. If all are
-    /// full and no more connections are allowed, returns the last slot, where the request waits in the queue.
+    /// Chooses the connection to `target` for another `CHANGES` (long poll) request, and returns the `Place` that
+    /// stores it. Adds a connection if all are full. If the limit on connections is reached too, returns the last one,
+    /// where the request waits in the queue.
     pub(crate) fn watch_place(&self, target: &Target) -> Place {
         let mut all = lock(&self.watch_places);
         let places = all.entry(target.clone()).or_default();
@@ -264,8 +265,9 @@ impl Pool {
         lock(&self.shunned).insert(address.clone(), Shunned { until: Instant::now() + time, time, rejection });
     }
 
-    /// Marks an unreachable address to be tried last, for a period that doubles with each consecutive failure. Attempts
-    /// are expensive: a powered-off machine does not refuse connections, so each one waits for the connect timeout.
+    /// Marks an unreachable address, so that it is tried after all others. The mark lasts twice as long with each
+    /// consecutive failure, because attempts to connect are expensive. A powered-off machine does not refuse
+    /// connections, so each attempt waits for the connect timeout.
     fn shun_unreachable(&self, address: &Arc<str>) {
         let time = match lock(&self.shunned).get(address) {
             Some(Shunned { until, time, .. }) if Instant::now() < *until => *time,
@@ -306,7 +308,8 @@ impl Pool {
         self.refresh_later_at(None);
     }
 
-    /// Like `refresh_later`, but asks `first` before the other nodes.
+    /// Refreshes the topology in the background, like `refresh_later`, but asks the target `first` before the other
+    /// nodes.
     pub(crate) fn refresh_later_at(self: &Arc<Pool>, first: Option<Target>) {
         let now = Instant::now();
         let mut refreshed_at = lock(&self.refreshed_at);
@@ -361,7 +364,8 @@ impl Pool {
         lock(&self.changers).pop().unwrap_or_else(|| (RandomState::new().hash_one(self.started_at), 0))
     }
 
-    /// Returns a client id to the pool after its change has ended, with the next sequence number.
+    /// Makes a client id available again after the register change that used it has ended. The id is stored with its
+    /// next sequence number.
     pub(crate) fn put_back_changer(&self, (name, number): (u64, u64)) {
         lock(&self.changers).push((name, number + 1));
     }

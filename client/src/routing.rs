@@ -71,8 +71,8 @@ impl Routing {
         self.troubles
     }
 
-    /// The software version of the node that sent this topology, and the problems of other members that it knows of.
-    /// `None` if that node runs version 0.1.0.
+    /// The software version of the node that sent this topology, and what that node knows about the problems of other
+    /// members. `None` if that node runs version 0.1.0.
     pub fn extras(&self) -> Option<&HelloExtras> {
         self.extras.as_ref()
     }
@@ -117,8 +117,9 @@ impl Routing {
         self.nodes.iter().filter_map(|node| node.client_addr.as_ref())
     }
 
-    /// Returns true if this topology should replace `current`. A higher epoch always wins. Within the same epoch, it
-    /// wins if its node details differ and it knows the address and shard count of at least as many nodes.
+    /// Returns true if this topology should replace `current`. If their epochs differ, the higher epoch wins. Within
+    /// the same epoch, this topology wins if two conditions hold: its node details differ from those of `current`, and
+    /// it has the address and shard count of at least as many nodes.
     pub fn is_better_than(&self, current: &Routing) -> bool {
         let is_known = |node: &&TopologyNode| node.client_addr.is_some() && node.shards.is_some();
         let known = |routing: &Routing| routing.nodes.iter().filter(is_known).count();

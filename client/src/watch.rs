@@ -1,6 +1,7 @@
 //! Watches keys: returns their current states, and then each later state.
 //!
-//! A [`Watch`] performs the I/O for the protocol's [`Follower`] state machine, which decides which requests to send.
+//! The protocol's [`Follower`] state machine decides which requests a watch sends. A [`Watch`] performs the I/O for
+//! that state machine.
 
 pub(crate) mod cached;
 pub(crate) mod exchange;
@@ -43,9 +44,9 @@ pub enum WatchEvent {
         /// The state, as a get returns it. It has no values if the key is absent, deleted or expired.
         get: Get,
     },
-    /// The watch is up to date as of `as_of`: earlier events cover every write that a strict majority of replicas
-    /// acknowledged before that time. This event first occurs once all keys have reported their initial state. On a
-    /// healthy cluster it repeats within about 20 seconds.
+    /// The watch is up to date as of `as_of`. If a strict majority of replicas acknowledged a write before that time,
+    /// an earlier event covers the write. This event first occurs once the watch has reported the initial state of
+    /// every key. On a healthy cluster it repeats within about 20 seconds.
     Current {
         /// The time up to which the watch is up to date, on this process's clock.
         as_of: std::time::Instant,
@@ -118,23 +119,26 @@ impl Watch {
     }
 
     /// Limits the memory used by values that have arrived but that the program has not consumed yet. Each value holds
-    /// one permit of the semaphore `bytes` per byte. If too few permits are free, the value is read again later. Many
-    /// watches and feeds can share one semaphore, which should have enough permits for the largest value. Each of them
-    /// takes at most 2 MiB, or one larger value.
+    /// one permit of the semaphore `bytes` per byte. If too few permits are free, the value is read again later.
+    ///
+    /// Many watches and feeds can share one semaphore, which should have enough permits for the largest value. Each
+    /// watch or feed holds at most 2 MiB of values, or a single larger value.
     pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Watch {
         self.exchange.memory = Some(memory::ValueMemory::new(bytes));
         self
     }
 
-    /// Sets how long each later request waits at a replica for a change: 30 ms to 20 s, by default 20 s. An idle watch
-    /// renews its requests this often. Those of a dropped watch stay for the rest of their wait, and count against the
-    /// replica's limit, so choose a short wait for a short-lived watch.
+    /// Sets how long the watch's future long polls wait at a replica for a change: 30 ms to 20 s, by default 20 s. An
+    /// idle watch renews its long polls this often.
+    ///
+    /// When a watch is dropped, its long polls stay at the replicas until their wait ends, and count against each
+    /// replica's limit of watches. So choose a short wait for a short-lived watch.
     pub fn set_wait(&mut self, wait: Duration) {
         self.follower.set_wait(wait.clamp(WATCHED_WAIT_MIN, WATCH_WAIT_MAX));
     }
 
-    /// Like `next`, but also returns when the event was known to be up to date. That time is given as a duration since
-    /// the creation of the connection pool.
+    /// Waits for the next event, like `next`, and also returns the time as of which the event is known to be up to
+    /// date. That time is measured from the creation of the connection pool.
     async fn next_with_time(&mut self) -> Result<(WatchEvent, Duration), Error> {
         let age = |time: now::Instant| time - now::Instant::default();
         loop {

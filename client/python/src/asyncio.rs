@@ -1,7 +1,7 @@
-//! Delivers the results of calls to an asyncio event loop.
+//! Delivers the results of client calls to an asyncio event loop.
 //!
-//! The background thread never takes the GIL. It queues results and writes a byte to a socket that the loop watches;
-//! the loop then completes all queued futures at once.
+//! The background thread that runs the calls never takes the GIL. It queues each result and writes a byte to a socket
+//! that the loop watches. The loop then completes the futures of all queued results at once.
 
 use std::io::{Read, Write};
 use std::os::fd::{AsRawFd, RawFd};

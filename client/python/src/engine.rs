@@ -21,8 +21,8 @@ use crate::reply::invalid_argument;
 /// How often the background thread polls the tokio runtime while the client is idle. This is often enough for the
 /// connections' timers, which fire every 500 ms.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-/// If the tokio runtime has been idle for this long, the next call first processes pending socket events. This keeps it
-/// from writing to a connection that has been closed meanwhile.
+/// If the tokio runtime has been idle for this long, the next call first processes pending socket events. Otherwise the
+/// call might write to a connection that was closed during the idle time.
 const STALE_AFTER: Duration = Duration::from_millis(1);
 
 /// Holds a client's addresses and login, and its engine (the tokio runtime and the connections). The first call starts
@@ -44,7 +44,8 @@ pub struct Engine {
     demands: watch::Sender<usize>,
     background: Thread,
     driven_at: Mutex<Instant>,
-    /// Completed once the background thread drives the runtime for the rest of the engine's life.
+    /// Ensures that only the first call of `keep_running` has an effect. That call makes the background thread drive
+    /// the tokio runtime permanently.
     is_kept_running: Once,
 }
 
@@ -131,7 +132,8 @@ impl Engine {
         output
     }
 
-    /// Makes the background thread drive the runtime from now on. A watched cache needs that, because its hits do no I/O.
+    /// Makes the background thread drive the tokio runtime from now on. A cache that is kept fresh by watches needs
+    /// this: cache hits do no I/O, so they do not drive the runtime on which the watches run.
     pub fn keep_running(&self) {
         self.is_kept_running.call_once(|| {
             self.change_demands(|count| count + 1);

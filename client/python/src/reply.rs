@@ -22,8 +22,8 @@ pub enum Reply {
     Outcome(Outcome),
     /// The results of a batch, returned as a list with a result or an exception for each operation.
     Batch(Vec<Result<Reply, Failure>>),
-    /// The results of a batch whose caller wants an exception if any operation failed. If several failed, a write with
-    /// an unknown outcome is reported in preference to other errors.
+    /// The results of a batch whose caller wants an exception if any operation failed. If several failed, the error of
+    /// a write with an unknown outcome takes precedence.
     All(Vec<Result<Reply, Failure>>),
     Keys(Keys),
     Update(Box<rondo_client::Update>),

@@ -15,7 +15,7 @@ use crate::routing::Routing;
 /// One completed request.
 #[derive(Debug)]
 pub struct Completed<T> {
-    /// The tag that the driver passed with the request.
+    /// The value that the caller passed with the request to recognise its reply.
     pub tag: T,
     /// The server's reply.
     pub answer: Answer,
@@ -36,8 +36,8 @@ pub enum Answer {
     NotUnderstood(ErrorReply),
 }
 
-/// Any decoded reply, including the replies to watch requests. Those cannot be added to the public [`Answer`], because
-/// existing programs match it exhaustively.
+/// Any decoded reply, including a reply to a watch request. The public [`Answer`] enum cannot get a variant for watch
+/// replies, because existing programs match it exhaustively.
 #[derive(Debug)]
 pub(crate) enum AnyAnswer {
     Public(Answer),
@@ -51,7 +51,8 @@ pub(crate) enum WatchReply {
     Read(Box<WatchedAnswer>),
 }
 
-/// Why a request was not encoded. Nothing was appended to the output, and each variant returns the tag.
+/// Why a session did not encode a request. Nothing was appended to the output. Each variant hands back the tag (`T`)
+/// that the caller passed with the request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NotEncoded<T> {
     /// The limit of requests in flight is reached. Retry after a reply has arrived.

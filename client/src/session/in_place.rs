@@ -1,5 +1,5 @@
-//! Zero-copy decoding of replies in the driver's own buffer. An alternative to [`Session::receive`] and
-//! [`Session::next_completed`] for drivers that inspect values without keeping them.
+//! Zero-copy decoding of replies in the caller's own receive buffer. It is an alternative to [`Session::receive`] and
+//! [`Session::next_completed`] for callers that inspect values without keeping them.
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::{FoundValue, missing_bytes, take_found_value};

@@ -168,9 +168,9 @@ impl<T> Session<T> {
         self.ask(expected, tag, |id| encode_batch(id, kind, &options, items, out))
     }
 
-    /// Appends a request to list keys to `out`, with the deadline `until`. The reply is returned as a get result whose
-    /// values are the keys and whose context is the next cursor. It has no variant of its own because existing programs
-    /// match `Answer` exhaustively.
+    /// Appends a key listing request to `out`, with the deadline `until`. The reply is returned as a get result: its
+    /// values are the keys, and its context is the next cursor. `Answer` has no variant for key listings, because
+    /// existing programs match that enum exhaustively.
     pub(crate) fn keys(
         &mut self,
         query: &KeyQuery,
@@ -185,8 +185,8 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a watch request, either a long poll for changes or a read of a key, to `out`. The deadline `until`
-    /// applies only to a read. The reply can only be received through [`Session::next_answer`].
+    /// Appends a request of a watch to `out`. The request is either a long poll for changes or a read of one key. The
+    /// deadline `until` applies only to a read. The reply can only be received through [`Session::next_answer`].
     pub(crate) fn watch(
         &mut self,
         query: &FollowerQuery,

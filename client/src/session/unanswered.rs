@@ -24,7 +24,8 @@ pub(super) enum Expected {
     WatchGet,
 }
 
-/// A request in flight. `requester` is `None` if the caller has given up.
+/// A request in flight. `requester` identifies the caller that waits for the reply, and is `None` if that caller has
+/// given up.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Asked<T> {
     pub(super) requester: Option<T>,

@@ -1,8 +1,8 @@
 //! The part of the client's cache that is kept fresh by watches. It serves gets that set [`Options::watched`].
 //!
-//! One task per keyspace watches the cached keys, and only that task's reads fill their entries. An entry counts as
-//! fresh as of the watch's last `Current` event. If those events stop, the entry grows stale, and gets query the
-//! cluster as they would without a watch.
+//! One background task per keyspace runs a watch on the cached keys. Only values that this watch has read are cached
+//! here. A cached value counts as fresh as of the watch's last `Current` event, which reports that the watch is up to
+//! date. If those events stop, the value grows stale, and gets query the cluster as they would without a watch.
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,7 +32,7 @@ struct WatchedKeyspace {
     value_bytes: usize,
     /// The time as of which the watch was last known to be up to date, from its last `Current` event.
     current: Duration,
-    /// Wakes the keyspace's watch task when this client has written a watched key.
+    /// Wakes the background task that watches this keyspace when this client has written a watched key.
     written: Arc<Notify>,
     /// When a key was last added to the watch or removed from it.
     changed_at: Duration,

@@ -33,8 +33,8 @@ const UNKNOWN_KEYSPACE: Error = Error::Refused { refusal: Refusal::UnknownKeyspa
 pub(crate) struct Exchange {
     pub(crate) client: Client,
     pub(crate) options: Options,
-    /// The topology last given to the follower (the watch's state machine). `None` means that the follower must be
-    /// given the topology again.
+    /// The topology that was last passed to the state machine of the watch or feed. `None` means that the topology must
+    /// be passed to it again.
     pub(crate) routing: Option<Arc<Routing>>,
     /// The error that has ended the watch.
     pub(crate) fatal: Option<Error>,
@@ -64,9 +64,9 @@ impl Exchange {
         }
     }
 
-    /// Returns the client's topology and the keyspace's replica count (N), or `None` if the follower (the watch's state
-    /// machine) already has that topology. The caller must pass both to the follower, and then store the topology in
-    /// `self.routing`.
+    /// Returns the client's topology and the keyspace's replica count (N) for the state machine of the watch or feed.
+    /// Returns `None` if the state machine already has that topology. The caller must pass both values to the state
+    /// machine, and then store the topology in `self.routing`.
     pub(crate) async fn new_routing(&mut self) -> Result<Option<(Arc<Routing>, u8)>, Error> {
         if self.routing.as_ref().is_some_and(|known| Arc::ptr_eq(known, &self.client.routing())) {
             return Ok(None);
@@ -81,8 +81,9 @@ impl Exchange {
         Ok(Some((routing, copies)))
     }
 
-    /// Sends the requests that `follower`, the state machine of a watch or feed, has ready. Then waits until a request
-    /// finishes or the follower's timer fires. The follower must have no undelivered events.
+    /// Runs one round of I/O for `follower`, the state machine of a watch or feed. Sends the requests that it has
+    /// prepared, and then waits until a request finishes or the state machine's timer fires. `follower` must have no
+    /// undelivered events.
     pub(crate) async fn run(&mut self, follower: &mut (impl Following + Send), now: now::Instant) {
         let Some(routing) = &self.routing else { return };
         self.permits.clear();
@@ -130,7 +131,7 @@ impl Exchange {
         }
     }
 
-    /// Returns the error that explains why the watch or feed is stalled at `node`.
+    /// Returns the error that explains why the watch or feed gets no usable replies from `node`.
     pub(crate) fn error_at(&self, node: NodeId) -> Error {
         // If no error is recorded, the follower itself failed the read, which it does only when the node's clock is
         // behind.

@@ -1,4 +1,4 @@
-//! Bounds the values that have arrived for watches and feeds, and that their programs have not consumed yet.
+//! Limits the memory used by values that watches and feeds have received but that the program has not consumed yet.
 
 use std::sync::Arc;
 
@@ -6,15 +6,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::SHARED_MEMORY_BYTES_EACH;
 
-/// One follower's access to a budget that many share, in bytes.
+/// The handle through which one watch or feed reserves bytes from a memory budget that it shares with other watches and
+/// feeds.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueMemory {
     shared: Arc<Semaphore>,
-    /// The follower's own quota, so that one that is not read leaves memory for the others.
+    /// The quota of this watch or feed, with one permit per byte. If the program stops consuming its events, the quota
+    /// keeps it from using up the shared budget.
     own: Arc<Semaphore>,
 }
 
-/// Reserved memory, which is returned on drop.
+/// A memory reservation: the permits taken from the quota of one watch or feed, and from the shared budget. Dropping it
+/// releases the memory.
 pub(super) type Permits = [OwnedSemaphorePermit; 2];
 
 impl ValueMemory {
@@ -22,7 +25,8 @@ impl ValueMemory {
         ValueMemory { shared, own: Arc::new(Semaphore::new(SHARED_MEMORY_BYTES_EACH as usize)) }
     }
 
-    /// Reserves `bytes` if they are free. More than the quota is granted only to a follower that holds nothing.
+    /// Reserves `bytes` from both the shared budget and the quota of this watch or feed. Returns `None` if either has
+    /// too little free. A reservation larger than the quota succeeds only if the whole quota is free.
     pub(super) fn reserve(self, bytes: usize) -> Option<Permits> {
         let bytes = u32::try_from(bytes).ok()?;
         let own = self.own.try_acquire_many_owned(bytes.min(SHARED_MEMORY_BYTES_EACH)).ok()?;

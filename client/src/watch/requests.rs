@@ -1,8 +1,8 @@
-//! Sends the requests of a watch, each to the shard chosen by the follower (the watch's state machine).
+//! Sends the requests of a watch, each to the shard that the watch's state machine has chosen.
 //!
-//! `CHANGES` is a long poll that lasts for seconds, so it uses dedicated connections where it cannot delay other
-//! requests. Each request runs as a task that can outlive its watch, because it occupies a slot on its connection until
-//! the node replies.
+//! A `CHANGES` request is a long poll that lasts for seconds. It uses dedicated connections, so that it cannot delay
+//! other requests. Each request runs as a tokio task. The task can outlive the watch, because the request counts
+//! against its connection's limit until the node replies.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -61,8 +61,8 @@ pub(super) fn spawn(
     });
 }
 
-/// Reserves permits from `memory` for the values of a read, or replaces the outcome with `Busy` if too few are free.
-/// Admitted values are copied, because a slice would keep the whole receive buffer alive.
+/// Reserves `memory` for the values that a read has returned in `outcome`. If too little is free, replaces the outcome
+/// with `Busy`. Otherwise replaces the values with copies, because a slice would keep the whole receive buffer alive.
 fn admit(outcome: &mut Result<WatchReply, Error>, memory: ValueMemory) -> Option<Permits> {
     let Ok(WatchReply::Read(read)) = outcome else { return None };
     let DataAnswer::Found { values, context, .. } = &mut read.answer else { return None };
