@@ -33,7 +33,8 @@ pub(crate) enum Connection {
     Apart { again_at: Instant },
     /// The handshake is in progress and must complete by `until`.
     Greeting { socket: Socket, dialogue: Box<Dialogue<Operation>>, hello: Vec<u8>, until: Instant },
-    /// The connection is established. Its protocol state has been handed to the thread's `Worker`.
+    /// The connection is established. Its protocol state has moved to the `Worker`, which runs this thread's
+    /// operations.
     Open { socket: Socket },
 }
 
@@ -78,9 +79,9 @@ impl Connection {
         matches!(self, Connection::Greeting { .. })
     }
 
-    /// Starts a non-blocking connect, and registers the socket with `epoll` under the connection's slot number `lane`.
-    /// A `login` of `None` means that the target is a Redis server. Resolving a host name blocks the thread, but
-    /// cluster members usually have IP addresses.
+    /// Starts a non-blocking connect, and registers the socket with `epoll` under `lane`, the connection's index in
+    /// this thread. A `login` of `None` means that the target is a Redis server. Resolving a host name blocks the
+    /// thread, but cluster members usually have IP addresses.
     pub(crate) fn open(
         target: &Target,
         login: Option<&Login>,

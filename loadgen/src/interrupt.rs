@@ -35,8 +35,8 @@ pub(crate) fn is_interrupted() -> bool {
     SIGNAL.load(Ordering::Relaxed) != 0
 }
 
-/// If a signal was received, terminates the process by that signal, so that the calling shell sees it and also aborts
-/// any loop that it is running.
+/// If SIGINT or SIGTERM was received, terminates the process with that signal. The calling shell then sees that the
+/// process was interrupted, and aborts any shell loop around it.
 pub(crate) fn end_process() {
     if is_interrupted() {
         // This call does not return, because the default action of SIGINT and SIGTERM terminates the process.

@@ -6,8 +6,8 @@ use core::time::Duration;
 pub(crate) const OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Bytes per socket read: fits the CPU cache and holds many replies.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
-/// Maximum number of ready sockets that a thread serves before it checks for due requests. Serving more would delay
-/// those requests.
+/// Maximum number of ready sockets that a thread serves before it checks whether scheduled requests are due to be sent.
+/// Serving more sockets would delay those requests.
 pub(crate) const EVENTS_MAX: usize = 16;
 /// Maximum number of due requests that are batched into one write on a connection. Further requests use the next
 /// connection.
@@ -24,8 +24,8 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 /// Time within which the threads must have their first connection.
 pub(crate) const READY_WITHIN: Duration = Duration::from_secs(10);
-/// How often an idle thread checks for overdue replies, lost connections and the end of the run. Timeouts are much
-/// longer, and each check costs as much as an operation.
+/// How often an idle thread checks for overdue replies, lost connections and the end of the run. More frequent checks
+/// would not pay: timeouts are much longer than this interval, and each check costs as much as an operation.
 pub(crate) const TICK: Duration = Duration::from_millis(20);
 /// How often a ready thread checks whether the run has started.
 pub(crate) const START_TICK: Duration = Duration::from_millis(2);
@@ -36,7 +36,7 @@ pub(crate) const SIGNAL_TICK: Duration = Duration::from_millis(100);
 pub(crate) const ANSWERS_AFTER_INTERRUPT: Duration = Duration::from_secs(1);
 /// Capacity of the channel for the threads' reports.
 pub(crate) const REPORTS_MAX: usize = 1024;
-/// Maximum number of keys that failed verification to list by name; the rest are only counted.
+/// Of the keys that failed verification, at most this many are listed by name. The rest are only counted.
 pub(crate) const BAD_KEYS_SHOWN: usize = 20;
 /// If writes from two different runs began within this time of each other, they may have been applied in either order.
 /// The value is the usual request timeout.
@@ -57,8 +57,8 @@ pub(crate) const RESULT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// If a thread is busy for more than this fraction of the time, the load generator is the bottleneck.
 pub(crate) const BUSY_SHARE_MAX: f64 = 0.97;
-/// Threshold for reporting the load generator as the bottleneck: the p99 send lag (how late requests were sent) as a
-/// fraction of the p99 latency.
+/// The load generator is reported as the bottleneck if its p99 send lag exceeds this fraction of the p99 latency. Send
+/// lag is how late a request was sent.
 pub(crate) const LAG_SHARE_MAX: f64 = 0.5;
 /// Relative precision of the search for the peak rate. The search ends when the lowest failing rate is within this
 /// fraction of the highest passing rate.
@@ -67,9 +67,10 @@ pub(crate) const PEAK_PRECISION: f64 = 0.05;
 pub(crate) const TRIALS_MAX: usize = 30;
 /// Minimum fraction of the planned requests that must be sent for a trial to pass.
 pub(crate) const SENT_SHARE_MIN: f64 = 0.98;
-/// Minimum fraction of the requests that must be answered in time for a trial of `step` to pass.
+/// In the `step` command, a trial rate passes only if at least this fraction of the requests is answered in time.
 pub(crate) const GOOD_SHARE_MIN: f64 = 0.98;
-/// Requests in flight per connection during the closed-loop run that determines the starting rate of a peak search.
+/// Requests in flight per connection during the closed-loop run that precedes a search for the peak rate. The
+/// throughput of that run is the first rate that the search tries.
 pub(crate) const PROBE_DEPTH: u16 = 16;
 
 /// The longest duration accepted on the command line, about 31 years. In nanoseconds it fits into 64 bits.

@@ -31,7 +31,7 @@ pub(crate) struct Measured {
     pub(crate) verdicts: Vec<Verdict>,
 }
 
-/// Puts the load on the cluster.
+/// Runs the load that `plan` describes, and checks the result against the plan's objectives.
 pub(crate) fn measure(plan: Plan) -> io::Result<Measured> {
     check(&plan)?;
     plan.common.metrics_listen.map_or(Ok(()), metrics::listen)?;

@@ -1,7 +1,7 @@
 //! Serves the metrics of a running measurement to Prometheus (`--metrics-listen`).
 //!
-//! Each thread keeps its own counters. Once a second [`Watch`](crate::watch::Watch) publishes their sum here, so no
-//! request waits for the exporter.
+//! Each worker thread keeps its own counters. Once a second, the main thread ([`Watch`](crate::watch::Watch)) publishes
+//! their sum here, so no request waits for the exporter.
 
 use std::io;
 use std::net::SocketAddr;
@@ -39,7 +39,8 @@ pub(crate) fn unobserved<T>(connect: impl FnOnce() -> T) -> T {
     metrics::with_local_recorder(&NoopRecorder, connect)
 }
 
-/// The handles of all series except `rondo_load_failed_total`, whose labels are known only when an operation fails.
+/// The handles of the load generator's Prometheus series. `rondo_load_failed_total` has no handle here, because its
+/// labels are known only when an operation fails.
 #[derive(Debug)]
 pub(crate) struct LoadMetrics {
     /// Counters of completed operations, indexed by [`Kind`].

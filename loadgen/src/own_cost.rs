@@ -1,7 +1,8 @@
-//! Measures the load generator's own CPU use and lag, to detect when it is the bottleneck.
+//! Measures the load generator's own CPU use and send lag, to detect when the load generator is the bottleneck.
 //!
 //! A thread that is never idle cannot send faster, however fast the server is. The latency of a request that was sent
-//! late includes the load generator's own delay. The kernel counts each thread's run time and run-queue wait.
+//! late includes the load generator's own delay. The CPU figures come from the kernel, which counts each thread's run
+//! time and run-queue wait.
 
 use core::ops::AddAssign;
 use core::time::Duration;

@@ -59,10 +59,11 @@ pub(crate) enum Work {
     Verify { keys: Vec<u64>, record: Option<Record> },
 }
 
-/// The default number of requests in flight per connection in a closed loop. `BULK_DEPTH` is the default for `load` and
-/// `verify`, and `OPEN_DEPTH` for an open loop.
+/// The default number of requests in flight per connection in a closed loop (no fixed rate).
 const CLOSED_DEPTH: usize = 1;
+/// The default number of requests in flight per connection for the commands `load` and `verify`.
 const BULK_DEPTH: usize = 32;
+/// The default limit on requests in flight per connection in an open loop (fixed rate).
 const OPEN_DEPTH: usize = rondo_client::limits::IN_FLIGHT_MAX;
 
 impl PlanNanos {

@@ -21,16 +21,18 @@ const TITLE: &str = "rondo-loadgen record 1";
 pub(crate) struct KeyRecord {
     /// The sequence number of the key's latest acknowledged write.
     pub(crate) acknowledged: Option<u64>,
-    /// The sequence numbers of the latest acknowledged write and of those shortly before it. They distinguish a stale
-    /// value written by the recorded run from a concurrent write by another run.
+    /// The sequence numbers of the key's latest acknowledged write and of the writes shortly before it. If verification
+    /// finds an older value, this list tells whether the value is a stale one from the recorded run or a concurrent
+    /// write by another run.
     pub(crate) recent: Vec<u64>,
     /// The sequence numbers of the key's writes whose outcome is unknown.
     pub(crate) unknown: Vec<u64>,
 }
 
 impl KeyRecord {
-    /// Returns true if the write `sequence` appears to come from another, concurrent run. That is the case if it is not
-    /// in the record and began at about the same time as the write `acknowledged`.
+    /// Returns true if the write with the number `sequence` appears to come from another, concurrent run of the load
+    /// generator. Such a write is missing from this key's record, and began at about the same time as the write with
+    /// the number `acknowledged`.
     fn is_of_another_run(&self, sequence: u64, acknowledged: u64) -> bool {
         is_concurrent(sequence, acknowledged) && !self.recent.contains(&sequence)
     }

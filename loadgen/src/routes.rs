@@ -1,12 +1,13 @@
-//! Maps keys to this thread's connections. The map has a small entry for each virtual node, so that it stays in the
-//! processor's cache.
+//! Maps keys to the connections of one thread. The table stores only a small index for each virtual node, so that the
+//! whole table fits in the CPU cache.
 
 use ahash::AHashMap;
 use rondo_client::Routing;
 use rondo_client::routing::Target;
 use rondo_protocol::ring::{Token, VNode, VNodeBits};
 
-/// Identifies a target (a shard of a node), and the group of connections to it, by its index in the list of targets.
+/// An index into the list of targets (shards of nodes). It identifies both a target and the group of connections to
+/// that target.
 pub(crate) type Group = usize;
 
 /// The routing table: maps each key to its connection groups, best first.

@@ -1,8 +1,8 @@
 //! Measures goodput under overload.
 //!
-//! An answer counts only if it arrives within the timeout, measured from the scheduled time of the request, because a
-//! later answer is useless to the caller. A server under ten times its peak load should keep the goodput of the peak. A
-//! request that finds all connections full fails immediately.
+//! An answer counts only if it arrives within the timeout, because a later answer is useless to the caller. The timeout
+//! is measured from the time for which the request was scheduled. A server under ten times its peak load should keep
+//! the goodput of the peak. A request fails immediately if all connections are at their limit of requests in flight.
 
 use comfy_table::Table;
 use serde::Serialize;

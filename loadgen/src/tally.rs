@@ -21,7 +21,7 @@ pub(crate) enum Kind {
 pub(crate) struct Tally {
     /// The latency histograms, in nanoseconds, indexed by [`Kind`].
     latencies: [Histogram<u64>; Kind::ALL.len()],
-    /// Send lag: how late requests were sent because of the load generator alone.
+    /// A histogram of the send lag: how late requests were sent because of the load generator alone.
     lags: Histogram<u64>,
     failures: BTreeMap<(Kind, &'static str), u64>,
     /// The number of gets that found no value. They count as completed, not as failed.
@@ -34,7 +34,7 @@ pub(crate) struct Tally {
     pub(crate) connections_lost: u64,
     /// The number of requests that were scheduled within the measured window but were still unsent when it ended.
     pub(crate) behind: u64,
-    /// Requests that were due and never sent.
+    /// The number of requests that were due but still unsent when the run finished.
     pub(crate) unsent: u64,
     /// The index of each key that failed verification, with the reason.
     pub(crate) wrong_keys: Vec<(u64, &'static str)>,

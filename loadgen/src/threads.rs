@@ -70,7 +70,7 @@ impl Threads {
 struct Thread {
     plan: Arc<Plan>,
     worker: Worker,
-    /// This thread's connections, indexed by lane (the worker's connection slot number).
+    /// This thread's connections. An index into this list is called a lane.
     connections: Vec<Connection>,
     epoll: OwnedFd,
     input: Input,
@@ -204,7 +204,7 @@ impl Thread {
         }
     }
 
-    /// Handles a readiness event for the socket in connection slot `lane`.
+    /// Handles a readiness event for the socket of the connection at index `lane`.
     fn serve(&mut self, lane: usize) -> io::Result<()> {
         match &mut self.connections[lane] {
             Connection::Apart { .. } => return Ok(()),
@@ -241,7 +241,8 @@ impl Thread {
         Ok(())
     }
 
-    /// Hands a connection whose handshake is complete to the worker.
+    /// Marks the connection at index `lane` as open after its handshake, and passes its protocol state to this thread's
+    /// `Worker`.
     fn welcome(&mut self, lane: usize) {
         let connection = core::mem::replace(&mut self.connections[lane], Connection::apart(self.began_at));
         let Connection::Greeting { socket, dialogue, .. } = connection else { return };
@@ -256,7 +257,7 @@ impl Thread {
         self.worker.closed(lane, now);
     }
 
-    /// Opens a connection for each lane (connection slot) that has none yet.
+    /// Opens the connections that this thread's `Worker` needs and that do not exist yet.
     fn open_connections(&mut self, now: Instant) {
         for lane in self.connections.len()..self.worker.lanes.len() {
             self.connections.push(Connection::apart(now));

@@ -28,9 +28,9 @@ pub(super) fn connection_lost() -> Error {
 }
 
 impl Worker {
-    /// Handles a get reply with one value. The frame's checksum is usually skipped, because the value has its own
-    /// checksum, which covers its bytes and its key. The frame is verified only if the value's own check fails or is
-    /// missing, or if a write will use the reply's causal context.
+    /// Handles a get reply with one value. The value has its own checksum, which covers its bytes and its key, so the
+    /// checksum of the reply frame is usually skipped. The frame is verified in two cases: if the value's checksum is
+    /// wrong or missing, and if a write will use the reply's causal context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.

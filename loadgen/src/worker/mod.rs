@@ -55,11 +55,12 @@ pub(crate) struct Operation {
     overdue_at: u64,
     /// The number of the current attempt, counted from 1.
     attempt: usize,
-    /// An earlier attempt of this write has an unknown outcome.
+    /// Whether an earlier attempt of this write ended with an unknown outcome.
     is_suspect: bool,
 }
 
-/// The slot of one connection, which is kept while the connection is lost and opened again.
+/// The protocol state and output buffer of one connection. A `Lane` outlives its socket: it is reused when a lost
+/// connection is opened again.
 #[derive(Debug, Default)]
 pub(crate) struct Lane {
     pub(crate) dialogue: Option<Dialogue<Operation>>,
@@ -68,13 +69,13 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Returns true if this connection slot has `depth` requests in flight or is disconnected.
+    /// Returns true if this connection has `depth` requests in flight or is disconnected.
     fn is_full(&self, depth: usize) -> bool {
         self.dialogue.as_ref().is_none_or(|dialogue| dialogue.in_flight() >= depth)
     }
 
-    /// Returns the session and output buffer if this connection slot can accept another request. It must be connected,
-    /// have fewer than `depth` requests in flight, and have space in its buffer.
+    /// Returns the protocol state and the output buffer if this connection can accept another request. For that, the
+    /// connection must be open, have fewer than `depth` requests in flight, and have space in its buffer.
     fn with_room(&mut self, depth: usize) -> Option<(&mut Dialogue<Operation>, &mut Vec<u8>)> {
         let dialogue = self.dialogue.as_mut().filter(|dialogue| dialogue.in_flight() < depth)?;
         (self.out.len() <= OUT_BYTES_MAX).then_some((dialogue, &mut self.out))
@@ -100,21 +101,23 @@ pub(crate) struct Worker {
     routing: Arc<Routing>,
     routes: Routes,
     targets: Vec<Target>,
-    /// The number of lanes (connection slots) per target. The lanes of target `t` start at index `t *
-    /// lanes_per_target`.
+    /// The number of connections to each target (a shard of a node). In `lanes`, the connections to target `t` start at
+    /// index `t * lanes_per_target`.
     lanes_per_target: usize,
     pub(crate) lanes: Vec<Lane>,
-    /// The indices of the lanes (connection slots) with new output that the thread has not flushed yet.
+    /// The indices of the connections with new output that the thread has not written to the socket yet.
     pub(crate) to_send: Vec<usize>,
-    /// A round-robin counter that selects which of a target's connections an open loop uses next.
+    /// A round-robin counter for runs at a fixed rate (open loop). It selects which of the connections to a node's
+    /// shard gets the next request.
     next_lane: usize,
-    /// For each target (a shard of a node), the index of the connection that gets new requests in a closed loop, until
-    /// it is full.
+    /// For each target (a shard of a node), the index of the connection that currently gets the new requests of a
+    /// closed loop. The index advances when that connection is full.
     filled_lanes: Vec<usize>,
     source: OperationSource,
     pacing: Option<Pacing>,
-    /// Whether backpressure is holding back new requests. `held_until` is the time at which backpressure last ended.
+    /// Whether new requests are held back, because too many are in flight or no connection is open.
     is_held: bool,
+    /// When new requests last stopped being held back, in nanoseconds since the start of the run.
     held_until: u64,
     expiry_at: u64,
     /// Operations waiting for a retry, keyed by retry time and sequence number.
@@ -134,9 +137,9 @@ pub(crate) struct Worker {
     clock_at_start: Instant,
     /// The wall clock at the start of the run, in nanoseconds since 1970.
     wall_clock_at_start: u64,
-    /// Statistics of the operations since the last progress report, for those within the measured window.
-    /// `recent_beside` counts those outside the window.
+    /// Statistics since the last progress report, of the operations that were scheduled within the measured window.
     recent: Tally,
+    /// Statistics since the last progress report, of the operations that were scheduled outside the measured window.
     recent_beside: Tally,
     /// Statistics of the measured window up to the last progress report. Later operations are still in `recent`.
     measured: Tally,
@@ -202,19 +205,20 @@ impl Worker {
         (self.clock_at_start, self.wall_clock_at_start) = (clock, wall_clock);
     }
 
-    /// Creates lanes (connection slots) for the targets that have none.
+    /// Adds the state for connections to each newly known target (a shard of a node).
     fn add_lanes(&mut self) {
         self.lanes.resize_with(self.targets.len() * self.lanes_per_target, Lane::default);
         self.filled_lanes.resize(self.targets.len(), 0);
     }
 
-    /// Returns the node and shard to which connection slot `lane` connects.
+    /// Returns the node and shard to which the connection at index `lane` leads.
     pub(crate) fn target(&self, lane: usize) -> Target {
         self.targets[lane / self.lanes_per_target].clone()
     }
 
-    /// Attaches an opened connection to the slot `lane`. Adopts the topology from its handshake if that is newer or
-    /// more complete, which may add slots.
+    /// Stores the protocol state of the newly opened connection at index `lane`. Adopts the topology from its handshake
+    /// if that topology is newer or more complete than the current one. A new topology may add connections that the
+    /// caller must open.
     pub(crate) fn opened(&mut self, lane: usize, dialogue: Dialogue<Operation>) {
         if let Some(routing) = dialogue.routing().filter(|routing| routing.is_better_than(&self.routing)) {
             self.routes = Routes::new(routing, !self.plan.common.unrouted, &mut self.targets);
@@ -265,8 +269,8 @@ impl Worker {
         self.is_done && self.active == 0
     }
 
-    /// When the next new request or retry is due. Under backpressure only retries count, because new requests must wait
-    /// for a reply or a connection.
+    /// Returns when the next new request or retry is due. New requests are ignored while backpressure holds them back,
+    /// because they then wait for a reply or a connection instead of a time.
     pub(crate) fn next_due(&self) -> Option<u64> {
         let planned = self.pacing.as_ref().filter(|_| !self.is_done && !self.is_held).map(Pacing::next_due);
         let again = self.retries.first_key_value().map(|((at, _), _)| *at);
@@ -287,7 +291,8 @@ impl Worker {
         }
     }
 
-    /// Times out overdue attempts, sends due retries, and starts due operations.
+    /// Does the timed work of one event loop iteration: handles attempts that have timed out, and sends the retries and
+    /// new operations that are due.
     pub(crate) fn turn(&mut self, now: u64) {
         if self.plan.window().1 <= now && !self.is_past_end {
             self.is_past_end = true;
@@ -306,8 +311,8 @@ impl Worker {
         self.begin_more(None, now);
     }
 
-    /// Processes the bytes received on connection slot `lane`, then starts further operations. In a closed loop, the
-    /// new operations replace the completed ones.
+    /// Processes the bytes received on the connection at index `lane`, then starts further operations. In a closed
+    /// loop, the new operations replace the completed ones.
     ///
     /// # Errors
     /// The bytes violate the protocol; the connection must be closed.

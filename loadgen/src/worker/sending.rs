@@ -15,7 +15,8 @@ use crate::value::value_of;
 const ANSWER_GRACE_NANOS: u64 = ANSWER_GRACE.as_nanos() as u64;
 
 impl Worker {
-    /// Encodes an operation on the best connection that accepts it. If none does, schedules another try shortly.
+    /// Encodes an operation's request on the best connection that accepts it. If no connection does, schedules another
+    /// try after a short delay.
     pub(super) fn send(&mut self, mut operation: Operation, preferred: Option<usize>, now: u64) {
         let timeout_at = now + self.plan.nanos.timeout;
         // If callers give up at their timeout, a request that is sent late has less time left. Send that earlier
@@ -111,9 +112,9 @@ impl Worker {
     }
 }
 
-/// Chooses which of a target's connections (`lanes`) gets the next request of a closed loop. Returns `preferred` unless
-/// it is full. Otherwise fills the connections one after another, so that requests are batched as by a pipelining
-/// client.
+/// Chooses which of the connections `lanes`, all to the same shard, gets the next request of a closed loop. Returns the
+/// index `preferred` if that connection has capacity. Otherwise keeps choosing the connection at index `filled` until
+/// it is full, and then moves on to the next one. This batches requests as a pipelining client would.
 fn lane_to_fill<L>(lanes: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
     let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !is_full(lane));
     preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {

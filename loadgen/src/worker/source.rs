@@ -16,9 +16,9 @@ pub(super) struct OperationSource {
     random: SmallRng,
     /// The index of the next key that this thread visits in `load` or `verify`, which go through all keys once.
     cursor: u64,
-    /// The number of inserts that this thread has started. The next field, `inserted`, is one more than the highest
-    /// insert number that has finished.
+    /// The number of inserts that this thread has started.
     inserts: u64,
+    /// One more than the highest number of an insert that this thread has finished. Inserts are numbered from 0.
     inserted: u64,
     /// Whether each key is limited to one write at a time. This is required when writes are recorded or the keyspace
     /// holds registers.
