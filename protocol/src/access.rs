@@ -1,7 +1,7 @@
 //! Access control: the keys with which nodes authenticate each other, and the users with their rights.
 //!
 //! Users are part of the topology, so all members agree on them. The node that a client is connected to checks each
-//! request. Between nodes nothing is checked again.
+//! request against the user's rights. Other nodes do not check the request again.
 
 use core::fmt;
 use core::net::IpAddr;
@@ -16,8 +16,8 @@ use crate::planted::{Planted, is_planted};
 /// The wildcard keyspace name that makes a right apply to all keyspaces.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// The identity on whose behalf a request is made. The first message of a connection sets it. Each request carries it
-/// to the shard that checks the request's permissions.
+/// The identity on whose behalf a request is made. The first message of a connection determines this identity. It
+/// travels with each request to the shard that checks the request's permissions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Principal {
     /// A client that has not logged in.
@@ -26,8 +26,8 @@ pub enum Principal {
     User(UserId),
 }
 
-/// Identifies a user together with its current password, by the first bytes of the password hash. Connections that were
-/// opened with an earlier password therefore end when the password changes.
+/// Identifies a user by the first bytes of the user's password hash. A new password therefore gives the user a new id,
+/// which ends the connections that were opened with the old password.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct UserId(pub u64);
 
@@ -42,8 +42,8 @@ pub struct Access {
     pub allows_anonymous: bool,
     /// The users, sorted by [`User::id`].
     pub users: Vec<User>,
-    /// The certificate authorities. The first signs the certificates that nodes present to clients. Clients trust all
-    /// of them.
+    /// The certificate authorities. The first one signs the certificates that nodes present to clients. Clients trust
+    /// every authority in the list.
     pub authorities: Vec<Authority>,
 }
 
@@ -113,11 +113,11 @@ pub fn is_same_machine(own: IpAddr, peer: IpAddr) -> bool {
     peer.is_loopback() || peer == own
 }
 
-/// The credentials that a calling node has proved to the called node.
+/// The credentials that a node has proved when it connected to this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerCredentials {
-    /// Identifies the TLS key that the calling node keeps in its data directory. `None` if the connection does not use
-    /// TLS.
+    /// Identifies the TLS key that the connecting node keeps in its data directory. `None` if the connection does not
+    /// use TLS.
     pub key: Option<NodeKey>,
     pub knows_cluster_key: bool,
     pub entrance: Entrance,
@@ -201,8 +201,8 @@ impl Default for Access {
 }
 
 impl Access {
-    /// The access settings of a new cluster whose nodes have a cluster key: no anonymous clients. Users are created at
-    /// a node's admin socket.
+    /// Returns the initial access settings of a cluster whose nodes share a cluster key. They allow no anonymous
+    /// clients, so users are created through a node's admin socket.
     pub fn closed() -> Access {
         Access { allows_anonymous: false, ..Access::default() }
     }
@@ -230,8 +230,8 @@ impl Access {
         }
     }
 
-    /// True if `principal` may run scripts. A script with a key needs the right to read its `keyspace`. Without a key,
-    /// the right for any keyspace suffices.
+    /// True if `principal` may run a script. If the script names a key, `keyspace` is that key's keyspace, and the
+    /// principal needs the right to read it. If the script names no key, a right on any keyspace suffices.
     pub fn allows_scripts(&self, principal: Principal, keyspace: Option<&[u8]>) -> bool {
         match (keyspace, principal) {
             (Some(keyspace), _) => self.allows(principal, GuardedAction::Read(keyspace)),
@@ -255,7 +255,8 @@ impl Access {
         self.users.iter().find(|user| user.name == name)
     }
 
-    /// The names of the users with a right that names this keyspace.
+    /// Returns the sorted names of the users who have a right on this keyspace by name, as opposed to a wildcard or
+    /// admin right.
     pub fn users_of(&self, keyspace: &str) -> Vec<&str> {
         let has_right = |user: &&User| user.rights.keyspaces.iter().any(|right| right.keyspace == keyspace);
         let mut names: Vec<&str> = self.users.iter().filter(has_right).map(|user| user.name.as_str()).collect();

@@ -1,8 +1,8 @@
 //! Computes the checksum of a frame that ends with a previously sent value, without reading the value again.
 //!
-//! The CRC of a prefix followed by a value is the sum of two parts: the CRC of the value alone, and the CRC of the
-//! prefix multiplied by a power of x that depends on the value's length. The value's part is computed once and cached.
-//! All numbers are polynomials over GF(2), so additions and multiplications have no carries.
+//! The CRC of a prefix followed by a value is the sum of two parts. One is the CRC of the value alone, which is
+//! computed once and cached. The other is the CRC of the prefix, multiplied by a power of x that depends on the value's
+//! length. All numbers are polynomials over GF(2), so additions and multiplications have no carries.
 
 use core::sync::atomic::{AtomicU32, Ordering};
 
@@ -15,8 +15,8 @@ pub const KEPT_BYTES_MIN: usize = 256;
 pub const KEPT_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns the checksum of a frame that ends with `value`, which must have [`KEPT_BYTES_MIN`] to [`KEPT_BYTES_MAX`]
-/// bytes. `before` is the checksum of all bytes before the value. `kept` caches the value's own part of the checksum;
-/// it must belong to this value and start as 0.
+/// bytes. `before` is the checksum of all bytes before the value. `kept` caches the CRC of the value alone. It must
+/// start as 0, and must never be used for another value.
 pub fn joined(before: u32, value: &[u8], kept: &AtomicU32) -> u32 {
     let mut own = kept.load(Ordering::Relaxed);
     if own == 0 {

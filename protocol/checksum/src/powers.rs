@@ -5,8 +5,7 @@
 /// The CRC32C generator polynomial, bit-reversed and without its highest term.
 const DIVISOR: u32 = 0x82f6_3b78;
 pub(crate) const ONE: u32 = 1 << 31;
-/// The fast multiplication of two CRC polynomials yields their product times an extra factor of x^33. This constant is
-/// that exponent.
+/// The exponent of x^33, the extra factor that the fast multiplication of two CRC polynomials leaves in their product.
 pub(crate) const PRODUCT_EXTRA: u32 = 33;
 
 /// Returns `a * b` modulo the CRC32C polynomial.
@@ -42,8 +41,8 @@ pub(crate) const fn powers<const COUNT: usize>(first: u32, step: u32) -> [u32; C
     powers
 }
 
-/// Builds a table like `powers`, but with `first` at index 1. Index 0 is unused, because there is no power for zero
-/// steps.
+/// Builds a table of powers that has `first` at index 1. Each later entry is the previous one multiplied by `step`.
+/// Index 0 is unused.
 pub(crate) const fn powers_from_one<const COUNT: usize>(first: u32, step: u32) -> [u32; COUNT] {
     let mut powers = [0; COUNT];
     let (mut at, mut power) = (1, first);

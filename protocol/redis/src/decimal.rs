@@ -21,8 +21,8 @@ pub(crate) fn float(text: &[u8]) -> Option<f64> {
     (number.is_finite() && !text.is_empty()).then_some(number)
 }
 
-/// Returns true if `text` is the word `inf` or `infinity`, with an optional sign. Redis treats these as too large.
-/// Returns false for a number in digits, even if it is too large for a float.
+/// Returns true if `text` is the word `inf` or `infinity`, with an optional sign. Redis treats these words as numbers
+/// that are too large. Returns false for a number written in digits, even one that overflows a float.
 pub(crate) fn is_infinity(text: &[u8]) -> bool {
     let word = text.strip_prefix(b"-").or_else(|| text.strip_prefix(b"+")).unwrap_or(text);
     word.eq_ignore_ascii_case(b"inf") || word.eq_ignore_ascii_case(b"infinity")

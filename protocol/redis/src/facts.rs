@@ -34,7 +34,8 @@ pub struct NodeFacts {
 /// not only Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NodeSnapshot {
-    /// Whether the node refuses writes, because it has a problem that stops them or can reach too few replicas.
+    /// Whether the node refuses writes. It does so if a health problem prevents writing, or if it can reach too few
+    /// replicas.
     pub refuses_writes: bool,
     pub connected_clients: usize,
     pub connections_opened: u64,

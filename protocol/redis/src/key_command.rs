@@ -13,7 +13,7 @@ use crate::strings;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyCommand {
     Get,
-    /// The get of one key within an `MGET`. A value that is not a string counts as missing.
+    /// The read of one key within an `MGET`. A value that is not a string counts as missing.
     GetAmongMany,
     Exists,
     Length,
@@ -118,7 +118,7 @@ impl KeyCommand {
         }
     }
 
-    /// The name of a command of this kind, in lower case.
+    /// Returns the lower-case name of a Redis command that this variant stands for, such as `get`.
     pub fn name(&self) -> &'static str {
         match self {
             KeyCommand::Get => "get",
@@ -191,9 +191,9 @@ impl KeyCommand {
         }
     }
 
-    /// Returns true if the command counts as a write even when the key's state looks unchanged. Writes are normally
-    /// detected by comparing the value's buffer address and expiry time, but some leave both the same. For example, all
-    /// empty strings share one buffer.
+    /// Returns true if the command counts as a write even when the key's state looks unchanged. A write is normally
+    /// detected by comparing the value's buffer address and expiry time before and after the command. Some writes
+    /// change neither: for example, all empty strings share one buffer.
     fn rewrites(&self, state: &KeyState) -> bool {
         match self {
             KeyCommand::Set(set) => set.condition.holds(state).unwrap_or(false),

@@ -55,9 +55,9 @@ impl KeyState {
         (self.value.as_ref().map(|value| (value.as_ptr(), value.len())), self.expires_at)
     }
 
-    /// Returns the time at which a command on this key is evaluated. This is `now`, or one millisecond before the
-    /// value's expiry if that is earlier. The replicas returned the value as live, and only they decide expiry, so the
-    /// command must not see it as expired.
+    /// Returns the time at which a command on this key is evaluated: `now`, but no later than one millisecond before
+    /// the value expires. Only the replicas decide whether a value has expired. They returned this value as live, so
+    /// the command must not see it as expired.
     pub fn time_of_reading(&self, now: u64) -> u64 {
         self.expires_at.map_or(now, |at| now.min(at.saturating_sub(1)))
     }

@@ -10,7 +10,7 @@ use crate::key_state::KeyState;
 use crate::reply::{Protocol, Reply};
 use crate::session::Queued;
 
-/// A client request for the script interpreter: running a script, or managing the script cache.
+/// A client's request to the script interpreter, either to run a script or to manage the script cache.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ScriptTask {
     Run(Script),
@@ -60,12 +60,12 @@ pub struct ScriptKey {
     pub moment: Moment,
     /// The error to return for commands that write. `None` means that writes are allowed.
     pub write_error: Option<CommandError>,
-    /// A command of the script has written the key, even if the value is unchanged.
+    /// Whether a command of the script has written the key. A write that leaves the value unchanged counts too.
     pub is_written: bool,
 }
 
 impl ScriptTask {
-    /// Returns the only key that the task is allowed to access, if any.
+    /// Returns the only key that this script request is allowed to access, if any.
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             ScriptTask::Run(script) => script.key.as_ref(),
@@ -84,7 +84,7 @@ impl ScriptTask {
         if let ScriptTask::Transaction(transaction) = self { transaction.watched } else { None }
     }
 
-    /// Returns the number of bytes of memory that this task occupies.
+    /// Returns the number of bytes of memory that this script request occupies.
     pub fn size(&self) -> usize {
         match self {
             ScriptTask::Run(script) => {
@@ -137,7 +137,7 @@ impl ScriptKey {
         Ok(())
     }
 
-    /// Executes a command on the key, and appends the reply.
+    /// Applies `request` to the state of the script's key, and appends the reply to `out`.
     pub fn apply(&mut self, request: &KeyRequest, protocol: Protocol, out: &mut Vec<u8>) {
         self.is_written |= request.apply(&self.moment, &mut self.state, protocol, out);
     }

@@ -96,8 +96,8 @@ impl RespSession {
         self.transaction = None;
     }
 
-    /// Returns true if the command must wait until all earlier commands have completed, because it depends on their
-    /// results or ends the session in which they run.
+    /// Returns true if the command must wait until all earlier commands of the connection have completed. Such a
+    /// command either depends on their results, or ends the session in which they run.
     pub fn waits_for_all(&self, arguments: &Arguments) -> bool {
         let is_among = |names: &[&str]| !arguments.is_empty() && names.iter().any(|name| arguments.is(0, name));
         if self.transaction.is_some() {

@@ -22,8 +22,8 @@ pub enum ConnectionCommand {
     Reset,
     Time,
     Role,
-    /// The Redis commands `READONLY` (`true`) and `READWRITE` (`false`). After `READONLY`, reads use this node's copy.
-    /// After `READWRITE`, they use the keyspace's read settings again.
+    /// The Redis commands `READONLY` (`true`) and `READWRITE` (`false`). After `READONLY`, reads use this node's copy
+    /// of the data. After `READWRITE`, reads use the keyspace's read settings again.
     ReadOnly(bool),
     Hello(Hello),
     Auth(RedisCredentials),

@@ -11,8 +11,8 @@ use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandError {
     text: Cow<'static, str>,
-    /// Whether this error aborts a `MULTI` transaction. If so, it is sent immediately and `EXEC` runs nothing.
-    /// Otherwise it becomes an item in the reply to `EXEC`.
+    /// Whether this error aborts a `MULTI` transaction. An aborting error is sent immediately, and `EXEC` then runs
+    /// nothing. Any other error becomes an item in the reply to `EXEC`.
     aborts_transaction: bool,
 }
 

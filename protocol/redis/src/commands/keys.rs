@@ -42,8 +42,8 @@ pub(super) fn number(arguments: &Arguments, index: usize) -> Result<i64, Command
     integer(&arguments[index]).ok_or(CommandError::NO_INTEGER)
 }
 
-/// Checks that `text` is a valid floating-point increment. If it is an infinity, returns the error that the caller
-/// passed as `infinite`.
+/// Checks that `text` is a valid floating-point increment. If `text` spells an infinity, such as `inf`, the error is
+/// `infinite`.
 pub(super) fn check_fraction(text: &[u8], infinite: CommandError) -> Result<(), CommandError> {
     match float(text) {
         Some(_) => Ok(()),

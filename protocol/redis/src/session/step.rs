@@ -1,4 +1,4 @@
-//! The steps that a session delegates to its caller, which owns the store and the connection.
+//! The actions that a Redis session asks its caller to perform. The caller owns the store and the connection.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use super::Transaction;
 use crate::commands::{Flushed, Hello, KeyList, KeyRequest, RedisCredentials};
 use crate::script::ScriptTask;
 
-/// One parsed command within a `MULTI` transaction that uses a single key.
+/// One parsed command of a single-key `MULTI` transaction.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Queued {
-    /// The encoded reply of a command that names no key.
+    /// A command that names no key. It has already been answered, and this is its encoded reply.
     Answered(Bytes),
     Keys(KeyRequest),
     Script(Arc<ScriptTask>),
@@ -26,7 +26,8 @@ pub enum Step {
     Quit,
     /// Apply commands to keys, and reply.
     Keys(KeyRequest),
-    /// Execute these commands if the watched key has not changed, and reply with an array.
+    /// `EXEC`: run the commands of this transaction, and reply with an array of their results. If a key named in
+    /// `WATCH` has changed, run nothing.
     Execute(Box<Transaction>),
     /// Add these keys to [`Session::watch`](crate::RespSession::watch), and reply `OK`.
     Watch(Vec<Bytes>),
@@ -39,7 +40,7 @@ pub enum Step {
     List(KeyList),
     /// Delete all keys of these databases, and reply `OK`. Later commands must not start until that is done.
     Flush(Flushed),
-    /// Run this task in the interpreter, and reply.
+    /// Pass this request to the script interpreter, and reply with the result.
     Script(Arc<ScriptTask>),
     /// `WAIT`: reply with the number of other replicas that have the last write.
     Wait,

@@ -33,7 +33,7 @@ pub struct Transaction {
     is_aborted: bool,
 }
 
-/// The keys that a transaction names or watches.
+/// How many keys a `MULTI` transaction names or watches: none, exactly one, or several.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionScope {
     NoKey,
@@ -144,9 +144,9 @@ impl Transaction {
         }
     }
 
-    /// Checks that a connection command is allowed in a `MULTI` transaction, and records its effects on the
-    /// transaction. Returns the permission on the selected database that must be checked while the command is queued,
-    /// if any.
+    /// Checks that `command`, which is not a plain key command, is allowed in a `MULTI` transaction. Records how the
+    /// command affects the transaction, such as which keys or database it uses. If queueing the command requires a
+    /// permission on the selected database, returns that permission for the caller to check.
     fn note_other(
         &mut self,
         command: &ConnectionCommand,

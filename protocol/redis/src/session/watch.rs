@@ -15,14 +15,14 @@ pub enum WatchState {
     Key { keyspace: Arc<str>, key: Bytes, version: [u64; 2] },
     /// More than one key is watched, so `EXEC` is refused.
     Several,
-    /// The watched key's version could not be read. `EXEC` then runs nothing, because a pipelining client may have sent
-    /// it before seeing the error of `WATCH`.
+    /// `WATCH` could not read the key's version, so the next `EXEC` runs nothing. Replying to `WATCH` with an error is
+    /// not enough, because a pipelining client may already have sent `EXEC`.
     Failed,
 }
 
 impl WatchState {
-    /// Adds the keys of the `WATCH` command identified by `number`. If a key is returned, the caller must read its
-    /// version and pass it to [`WatchState::finish`].
+    /// Starts watching `keys` for a `WATCH` command, which `number` identifies. If this returns a key, the caller must
+    /// read that key's version and pass the version to [`WatchState::finish`].
     pub fn add<'a>(&mut self, keyspace: &Arc<str>, keys: &'a [Bytes], number: u32) -> Option<&'a Bytes> {
         let first = keys.first()?;
         let is_another = self.key().is_some_and(|watched| watched != (keyspace, first));
@@ -40,8 +40,9 @@ impl WatchState {
         None
     }
 
-    /// Stores the key's version, as read by the `WATCH` command whose number is `finished`. A `version` of `None` means
-    /// that the read failed. Does nothing if `UNWATCH` has been called since.
+    /// Stores the `version` of the watched key, which a `WATCH` command has read. `finished` is the number that
+    /// identifies that command. A `version` of `None` means that the read failed. Does nothing if `UNWATCH` has been
+    /// called since.
     pub fn finish(&mut self, finished: u32, version: Option<[u64; 2]>) {
         if let WatchState::Reading { keyspace, key, number } = self
             && *number == finished
