@@ -16,7 +16,7 @@ impl JobProgress {
     /// The value of `done` when the job is complete.
     pub const WHOLE: u64 = 1 << 16;
 
-    /// Adds to the keys and bytes read, and sets the completed fraction to `done / all`.
+    /// Adds `keys` and `bytes` to the totals that the job has read, and sets its completed fraction to `done / all`.
     pub(crate) fn advance(&self, keys: u64, bytes: u64, done: u64, all: u64) {
         self.keys.fetch_add(keys, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);

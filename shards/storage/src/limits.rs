@@ -19,14 +19,16 @@ pub const BATCH_BYTES_WANTED: usize = 1024 * 1024;
 pub const BATCH_BYTES_MAX: usize = BATCH_BYTES_SOFT + OBJECT_BYTES_MAX + ROUTED_BYTES_MAX + PAGE_BYTES;
 /// Default size of a log segment, in bytes.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-/// The number of zero bytes written in advance beyond the end of the log in a new segment. The next sixty or so small
-/// batches then overwrite blocks that are already allocated, so syncing them does not commit the file system's journal.
+/// The number of zero bytes that the log writes ahead of its end in a new segment file. The next sixty or so small
+/// batches then overwrite disk blocks that are already allocated. Syncing those batches is cheaper, because the file
+/// system need not commit its journal.
 pub const AHEAD_BYTES: u64 = 256 * 1024;
-/// The largest log batch, in bytes, after which the log still fills the following part of the segment with zeros to
-/// make later syncs cheaper. For larger batches, the zeros would double the bytes written and benefit few syncs.
+/// The size limit, in bytes, for log batches that are followed by zero padding. The padding allocates disk blocks in
+/// advance, which makes later syncs cheaper. After larger batches, it would double the bytes written and benefit few
+/// syncs.
 pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
-/// The assumed size of one memtable entry in bytes, including overhead. It is used to estimate the number of keys for
-/// which the first memtable is preallocated.
+/// The assumed size of one memtable entry in bytes, including overhead. Dividing the memtable's size limit by this
+/// gives the number of keys for which the first memtable is preallocated.
 pub const TABLE_BYTES_EACH: usize = 1024;
 /// The target size of one segment of the object cache, in bytes. At this size, growing its hash table takes a few
 /// milliseconds, and freeing it about ten.
@@ -38,22 +40,22 @@ pub const CACHE_TRIM_BYTES: usize = 2 << 20;
 /// The maximum number of keys for which the first memtable is preallocated, regardless of its size limit. This many
 /// keys take twelve megabytes, which are not touched until they are used.
 pub const TABLE_KEYS_AHEAD_MAX: usize = 1 << 17;
-/// The number of entries that each append moves from a checkpointed memtable into the cache. This spreads the cost over
-/// many turns of the event loop.
+/// The number of entries that each appended record moves from an already checkpointed memtable into the object cache.
+/// Moving a few at a time avoids one long pause of the shard's event loop.
 pub const SETTLE_ENTRIES: usize = 8;
 /// The maximum size, in bytes, of an object that is treated as a tombstone. An object counts as one if it has a purge
 /// time and is no larger than this. The size is enough for a tombstone with a version vector of a few dozen writers.
 pub const TOMBSTONE_BYTES_MAX: usize = 1024;
 /// The most reads of uncached keys in one request to the store thread.
 pub const COLD_READS_MAX: usize = 1024;
-/// The store thread sends a partial answer once it has read this many bytes of objects, so that the shard can forward
-/// them while the remaining reads proceed.
+/// The size of the objects in one answer of the store thread, in bytes, at which that answer is sent even if requested
+/// reads remain. The shard can then forward the first objects while the others are being read.
 pub const COLD_BYTES_WANTED: usize = 1024 * 1024;
-/// The most bytes that an executor reads for one get; larger reads go to the store thread. Verifying this much takes a
-/// few tenths of a millisecond.
+/// The largest disk read, in bytes, that a shard's own thread (executor) performs for a get. Larger reads are passed to
+/// the store thread. Verifying the checksums of this many bytes takes a few tenths of a millisecond.
 pub const COLD_WINDOW_BYTES_MAX: u64 = 1024 * 1024 + 64 * 1024;
-/// The maximum size, in bytes, of the summary of a run written by a merge or a backup. It is limited because the
-/// summary is held in memory.
+/// The maximum size, in bytes, of the summary (key index) of a run file that a merge or a backup writes. It is limited
+/// because the summary is held in memory.
 pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
 /// The largest run of a backup, in bytes.
 pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
@@ -74,8 +76,9 @@ pub const SCAN_ENTRIES_MAX: usize = 512;
 /// The cost of starting a new token range in a scan, counted as a number of keys against the page's limit. Seeking to
 /// the start of a range in a dozen runs (sorted files) takes about as long as reading this many keys.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
-/// The cost of skipping 16 old entries in a scan for recent records, expressed as the number of keys that cost as much
-/// to list. The unit is 16 because the scan counts 16 skipped entries as one entry towards its page limit.
+/// The cost of skipping 16 entries that are too old for a scan of recent writes, in keys: skipping them takes as long
+/// as listing this many keys. The cost is given per 16 entries because a scan counts 16 skipped entries as one towards
+/// its page limit.
 pub const SCAN_OLD_ENTRIES_COST: usize = 4;
 /// The maximum size of the keys and objects in one scan page, in bytes; only the last object can exceed it. It is
 /// limited because each object needs a separate read.
@@ -89,8 +92,8 @@ pub const DISK_RETRY_MAX: Duration = Duration::from_secs(2);
 /// The free disk space, in bytes, that is required before the log refills its reserve (space preallocated for a full
 /// disk). It is the size of the reserve plus one log segment.
 pub const REFILL_FREE_BYTES: u64 = SEGMENT_BYTES + RESERVE_BYTES;
-/// The free space, in bytes, below which the log gives up part of its reserved disk space on a full disk. This lets a
-/// checkpoint write its small files.
+/// The free disk space, in bytes, below which a full disk makes the log release part of its preallocated reserve. A
+/// checkpoint needs the released space to write its small files.
 pub const RELIEF_FREE_BYTES: u64 = 4 << 20;
 /// The log's reserved disk space never shrinks below its full size divided by this number. The remainder is enough for
 /// a few hundred batches of deletes.
@@ -116,7 +119,8 @@ pub const MIRRORED_BYTES_MAX: usize = 4 << 20;
 /// The most failed page reads in one log segment; each may take seconds. Beyond that, the rest of the segment counts as
 /// unreadable.
 pub const READ_ERRORS_MAX: usize = 64;
-/// The most lost records that one recovery tracks by key; beyond that, only their record numbers are kept.
+/// The maximum number of lost log records whose keys one recovery remembers. For further lost records, it keeps only
+/// the LSNs.
 pub const LOST_RECORDS_MAX: usize = 1 << 16;
 /// The number of LSNs to skip when an unknown number of records has been lost. It is more than any log can hold.
 pub const LSN_GAP: u64 = 1 << 32;
@@ -136,8 +140,8 @@ pub const BUCKET_PART_BYTES: usize = 5 << 20;
 pub const BUCKET_AHEAD_BYTES: usize = 64 << 20;
 /// The number of threads that read backup manifests in parallel for a listing.
 pub const BACKUP_READERS: usize = 8;
-/// The most bytes of parent backups that are verified before an incremental backup. Larger chains are sampled, with
-/// different files each time.
+/// The maximum number of bytes of earlier backups that are verified before an incremental backup builds on them. If
+/// those backups are larger, only a sample of their files is verified, a different one each time.
 pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;
 /// The maximum size of a backup's manifest, in bytes. It is enough for 2^16 virtual nodes with several run files each,
 /// plus a margin.
@@ -153,40 +157,42 @@ pub const DIRECTORY_FILES_MAX: usize = 100_000;
 pub const CLUSTER_KEYS_MAX: usize = 16;
 /// Longest cluster key file, in bytes; a longer file cannot be a key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// The measured memory overhead, in bytes, of one key name that the catalogue stores in sled, in addition to the key's
-/// own length. sled's cache limit accounts for only a fifth of this overhead, so the catalogue bounds its memory by
-/// limiting the number of names.
+/// The measured memory overhead, in bytes, of one key name in the catalogue (the index of key names) with the sled
+/// engine. It comes on top of the key's own length. sled counts only a fifth of this overhead towards its cache limit,
+/// so the catalogue bounds its memory by limiting the number of names.
 pub const CATALOGUE_NAME_BYTES: u64 = 512;
-/// A keyspace counts as small if all other keyspaces together have at least this many times its number of keys. The
-/// catalogue indexes all key names of a small keyspace. A larger keyspace is listed by scanning the whole store, which
-/// reads at most nine times the keyspace's size.
+/// The ratio that defines a small keyspace: all other keyspaces together must have at least this many times as many
+/// keys. The catalogue (the index of key names) holds all names of a small keyspace. The keys of any other keyspace are
+/// listed by scanning the whole store, which reads at most nine times that keyspace's size.
 pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
-/// The catalogue resamples a keyspace when its sample of key names shrinks below the sample size limit divided by this
-/// number. That threshold is 128 names, at which the estimated key count has an error of 10%.
+/// Sets the minimum size of the sample of key names that the catalogue keeps for a large keyspace. The minimum is the
+/// maximum sample size divided by this number, which gives 128 names. A sample of that size estimates the key count
+/// with an error of 10%. If the sample shrinks further, the keyspace is sampled again.
 pub const CATALOGUE_THIN_SAMPLE_PART: u32 = 16;
-/// The maximum number of stale token ranges that a catalogue tracks and lists in its header. Beyond that, neighbouring
-/// ranges are merged.
+/// The maximum number of token ranges that the catalogue (the index of key names) records as out of date in its header.
+/// Beyond that, neighbouring ranges are merged.
 pub const CATALOGUE_STALE_RANGES_MAX: usize = 256;
 /// The maximum number of token ranges that one change of the store marks as out of date in the catalogue (the index of
 /// key names). A small number is enough, because a bulk import adds the keys of only a few virtual nodes at a time.
 pub const CATALOGUE_CHANGE_RANGES_MAX: usize = 32;
-/// The longest pause in the background work of the catalogue (the index of key names) after a failure or a scan. It is
-/// counted in background steps; this many take about a minute.
+/// The longest time for which the catalogue (the index of key names) pauses its background work after a failure or a
+/// scan of the store. The unit is one background step of the catalogue; this many steps take about a minute.
 pub const CATALOGUE_REST_STEPS_MAX: u32 = 600;
-/// How long the catalogue (the index of key names) waits before it rewrites its seal, the on-disk marker that it is up
-/// to date. The wait is counted in background steps; this many take about a second. A crash while the seal is missing
-/// causes a rebuild of the catalogue.
+/// How long the catalogue (the index of key names) waits before it restores its *seal*, the on-disk marker that says it
+/// is up to date. The delay exists because a bulk import would remove the seal again and again. The unit is one
+/// background step of the catalogue; this many steps take about a second. A crash while the seal is missing causes a
+/// rebuild of the catalogue.
 pub const CATALOGUE_UNSEALED_STEPS_MAX: u32 = 10;
 /// The maximum number of small named values that a shard can save in its catalogue database.
 pub const CATALOGUE_VALUES_MAX: usize = 16;
 /// The size limit of all named values of a catalogue together, in bytes. The values stay in memory.
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 5 << 20;
-/// The number of memtable entries that the executor samples in one step for the keyspace counts. A step takes a few
-/// hundred microseconds.
+/// The number of memtable entries that a shard samples at a time, to include recent writes in the key count of each
+/// keyspace. Sampling this many takes a few hundred microseconds.
 pub const RECENT_KEYS_STEP: usize = 2048;
-/// The maximum number of memtable keys per keyspace that are looked up in the catalogue (the index of key names) to
-/// include recent writes in the key counts. `RECENT_KEYS_MAX` limits the total over all keyspaces. Each lookup takes a
-/// few microseconds.
+/// The maximum number of keys per keyspace in the sample of a memtable. The sampled keys are looked up in the catalogue
+/// (the index of key names), so that key counts include recent writes. Each lookup takes a few microseconds.
+/// `RECENT_KEYS_MAX` limits the total over all keyspaces.
 pub const RECENT_KEYSPACE_KEYS_MAX: usize = 4096;
 pub const RECENT_KEYS_MAX: usize = 2 * RECENT_KEYSPACE_KEYS_MAX;
 
@@ -224,8 +230,8 @@ impl Default for StoreLimits {
 /// Size limits of the runs of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RunLimits {
-    /// The maximum size of the output file (*piece*) that one compaction step writes, in bytes. This is a few seconds
-    /// of work, during which other merges wait.
+    /// The maximum size of one output file (*piece*) of a compaction, in bytes. Writing a file of this size takes a few
+    /// seconds, during which other merges wait.
     pub piece_bytes: u64,
     /// The number of runs of similar size that triggers a merge.
     pub runs_merged: usize,
@@ -275,9 +281,11 @@ pub struct CatalogueLimits {
     /// The maximum number of key names in the sample of a large keyspace. A sample usually has at least half as many,
     /// which gives a standard error of 3%.
     pub sample_max: u32,
-    /// The most keys that one catalogue step reads from the sorted store.
+    /// The maximum number of keys that the catalogue (the index of key names) reads from the sorted store in one step
+    /// of its background work.
     pub step_keys: usize,
-    /// The most names that one catalogue step inserts. A step deletes at most four times as many.
+    /// The maximum number of key names that the catalogue inserts in one step of its background work. A step deletes at
+    /// most four times as many.
     pub step_names: usize,
 }
 

@@ -23,8 +23,8 @@ pub struct Manifest {
     /// The LSN up to which the sorted store durably holds all records.
     #[serde(with = "LsnNumber")]
     pub upto: Lsn,
-    /// An upper bound on the timestamps that the hybrid logical clock has issued: the largest such bound in the log
-    /// records up to LSN `upto`.
+    /// An upper bound on the timestamps that the hybrid logical clock has issued. Such bounds are written to the log,
+    /// and this is the largest one up to LSN `upto`.
     pub hlc_bound: u64,
     /// The first LSN of the oldest log segment that must exist. `Lsn(0)` means that no segment is required.
     #[serde(with = "LsnNumber")]
@@ -40,8 +40,9 @@ pub struct Manifest {
     pub is_sealed: bool,
     /// True if the shard has recorded data losses. The file `wounds`, which lists them, must then exist.
     pub is_wounded: bool,
-    /// Counts the changes of the `wounds` file, which lists the ranges with lost data. It is incremented before each
-    /// change. State that is derived from the store and was saved under a different count may not reflect a later loss.
+    /// A version number for the `wounds` file, which lists the ranges with lost data. It is incremented before each
+    /// change of that file. Other saved state, such as repair progress, records this number. If the numbers differ at
+    /// startup, that state may predate a data loss.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }
@@ -51,7 +52,7 @@ fn is_zero(count: &u64) -> bool {
 }
 
 impl Manifest {
-    /// The manifest of a shard with nothing in its log, and all records up to `upto` in its sorted store.
+    /// Creates the manifest of a shard whose log is empty, and whose sorted store holds all records up to `upto`.
     pub fn new(shard: u16, lineage: u64, upto: Lsn) -> Manifest {
         Manifest {
             shard,

@@ -3,8 +3,9 @@
 //! Entries are stored in a vector in insertion order, with a hash index. Freezing a memtable is therefore just a move,
 //! and the store thread does the sorting. After the checkpoint, the memtable is emptied entry by entry from the end.
 //!
-//! The ring is divided into token ranges called *stripes*, each with a linked list of its entries. Comparing a virtual
-//! node with its replicas therefore visits a few dozen entries instead of all.
+//! The ring is divided into token ranges called *stripes*, and the entries of each stripe form a linked list. To
+//! compare a virtual node with its replicas, the shard follows only the lists of that node's stripes. It thus visits a
+//! few dozen entries instead of all.
 
 use crate::catalogue::keyspace_of;
 use crate::limits::TOMBSTONE_BYTES_MAX;
@@ -139,8 +140,8 @@ impl Entry {
     }
 }
 
-/// Returns a copy of `object`. Reuses the allocation of `replaced` if it has the same size and no reader still refers
-/// to it.
+/// Returns a copy of `object`. If `replaced` has the same size and no reader still refers to it, the copy reuses its
+/// allocation.
 fn copy_over(replaced: Option<Bytes>, object: &[u8]) -> Bytes {
     let fitting = replaced.filter(|replaced| replaced.len() == object.len());
     let Some(Ok(mut memory)) = fitting.map(Bytes::try_into_mut) else { return Bytes::copy_from_slice(object) };
@@ -148,7 +149,8 @@ fn copy_over(replaced: Option<Bytes>, object: &[u8]) -> Bytes {
     memory.freeze()
 }
 
-/// An index slot: the position of an entry, and its hash, so that a lookup need not load the entries of other keys.
+/// An element of the memtable's hash index: the position of a key's entry in the vector of entries, and the key's hash.
+/// With the hash stored here, a lookup need not load the entries of other keys.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     hash: TokenHash,
@@ -165,8 +167,8 @@ pub(crate) struct Memtable {
     /// Listing the keys of a keyspace skips the stripes in which its bit is not set.
     keyspaces: Box<[u64]>,
     bytes: usize,
-    /// Totals over all objects put into this memtable that have a purge time (a time at which compaction can drop
-    /// them).
+    /// The count, total size and latest purge time of the purgeable objects that were put into this memtable. A purge
+    /// time is the time from which compaction can drop an object.
     pub(crate) purgeable: Purgeable,
     /// The LSN of the last delete in this memtable, or `Lsn(0)` if there is none. A delete is a record that removes a
     /// key, or that writes an object to be purged later, such as a tombstone.
@@ -180,7 +182,8 @@ impl Default for Memtable {
 }
 
 impl Memtable {
-    /// Creates an empty table with capacity for `keys` keys. Growing it later delays one put by a millisecond or two.
+    /// Creates an empty memtable with capacity for `keys` keys. A put that exceeds the capacity takes a millisecond or
+    /// two longer, because the memtable must grow.
     pub(crate) fn with_room_for(keys: usize) -> Memtable {
         let stripes = vec![NONE; 1 << STRIPE_BITS].into_boxed_slice();
         Memtable {
@@ -342,8 +345,9 @@ pub struct FrozenMemtable {
     pub(crate) table: Memtable,
     pub(crate) last_lsn: Lsn,
     pub(crate) hlc_bound: u64,
-    /// The previous frozen memtable, if some of its entries were never moved into the object cache. It may hold tens of
-    /// thousands of objects, so it is kept here for another thread to free, rather than the shard's thread.
+    /// The previous frozen memtable, if some of its entries were never moved into the object cache. Freeing up to tens
+    /// of thousands of objects would stall the shard's thread. The old memtable is therefore attached here, and the
+    /// thread that writes this checkpoint frees it.
     leftover: Mutex<Option<Arc<FrozenMemtable>>>,
 }
 
@@ -377,8 +381,8 @@ impl FrozenMemtable {
         self.last_lsn
     }
 
-    /// An upper bound on the timestamps that the hybrid logical clock has issued: the largest such bound in the log
-    /// records up to `last_lsn`.
+    /// An upper bound on the timestamps that the hybrid logical clock has issued. Such bounds are written to the log,
+    /// and this is the largest one up to `last_lsn`.
     pub fn hlc_bound(&self) -> u64 {
         self.hlc_bound
     }

@@ -21,8 +21,9 @@ use std::io;
 pub(crate) struct MirroredFile {
     /// The format of the main file and of its copy. The format's name is also the main file's name.
     pub(crate) format: CheckedJson,
-    /// If set, each file is padded with this many zero bytes, so that a longer value fits later. When the disk has no
-    /// space for a new file, the old file is then overwritten in place.
+    /// The number of zero bytes with which each copy of the file is padded, so that a longer value fits later. If this
+    /// is set and the disk has no space for a new file, the old file is overwritten in place. `None` disables both the
+    /// padding and the overwriting.
     pub(crate) growth_bytes: Option<usize>,
 }
 

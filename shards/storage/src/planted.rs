@@ -26,7 +26,8 @@ pub enum StorageBug {
     KeptOutlivesObject,
     /// Planted bug: a Bloom filter file is accepted by its name alone, even if it belongs to another run.
     ForeignFilterCounts,
-    /// Planted bug: a shard keeps its initial Bloom filter, and so reports keys that were stored later as absent.
+    /// Planted bug: a shard never replaces its initial Bloom filter. Keys that are stored later are therefore reported
+    /// as absent.
     OutdatedFilterKept,
     /// Planted bug: a bulk export to another replica includes stored records that the source's memtable has superseded.
     ReplacedIsExported,
@@ -41,8 +42,8 @@ pub enum StorageBug {
     StaleReadCached,
     /// Planted bug: a get does not verify the neighbouring records that it passes while searching for its key.
     PassedRecordUnchecked,
-    /// Planted bug: an output file of a compaction claims the merge's whole token range, and so hides the input records
-    /// that have not been copied yet.
+    /// Planted bug: one of a merge's several output files claims to cover the merge's whole token range. It thereby
+    /// hides the input records that have not been copied yet.
     CutLeavesGap,
     /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
     PurgeUncoversOlder,

@@ -1,8 +1,9 @@
 //! Purge times, which determine when an object can be removed from the store.
 //!
-//! Once a store's purge *horizon* has reached an object's purge time, the object is obsolete and compaction drops it.
-//! The summary of a run stores that time under a checksum, so every program that writes or rebuilds a summary must
-//! compute the same one.
+//! A store's purge *horizon* is the time up to which purging is allowed. Once the horizon reaches an object's purge
+//! time, the object is obsolete and compaction drops it. Purge times are stored in the summary (key index) of a run,
+//! which has a checksum. Every program that writes or rebuilds a summary must therefore compute the same purge time for
+//! an object.
 
 /// The purge time of an encoded object; 0 means never.
 pub(crate) fn purge_at(object: &[u8]) -> u64 {

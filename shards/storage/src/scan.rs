@@ -100,8 +100,8 @@ impl Scanned {
         begun.map(|&(first, last)| (first, last.min(upto))).collect()
     }
 
-    /// Merges memtable entries into the page. `newer` must contain all memtable entries within the covered ranges, each
-    /// key once.
+    /// Merges memtable entries into this scan page. `newer` must contain all memtable entries within the page's token
+    /// ranges, each key once.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
         // If a memtable entry is too old for the scan, the stored entry that it replaces is too old as well. Keep such
         // a memtable entry only if the stored one is damaged.

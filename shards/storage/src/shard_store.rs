@@ -36,7 +36,7 @@ pub use reads::{CachedChecksums, MemoryHit, ReadResult};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The in-memory state of one shard's store. Its methods are synchronous, and the shard calls them from its event loop.
+/// The in-memory state of one shard's store. All methods are synchronous, and the shard calls them from its event loop.
 #[derive(Debug)]
 pub struct ShardStore {
     limits: StoreLimits,
@@ -57,9 +57,11 @@ pub struct ShardStore {
     frozen_upto: Lsn,
     hlc_bound: u64,
     sorted_is_empty: bool,
-    /// Objects being ingested into the sorted store, bypassing the log, and a filter of their keys.
+    /// The objects that are being written directly to the sorted store, bypassing the log, together with a Bloom filter
+    /// of their keys.
     ingest_table: Option<(Arc<FrozenMemtable>, KeyFilter)>,
-    /// The ranges whose records are being imported. Only the store thread can tell which of their keys exist.
+    /// The token ranges into which a bulk import is writing records. Only the store thread can tell which keys exist in
+    /// these ranges.
     importing: Vec<(u128, u128)>,
     wounds: Wounds,
     /// Checks that an object is well-formed. See [`ShardStore::check_objects`].
@@ -111,15 +113,15 @@ impl ShardStore {
         self.check = is_valid;
     }
 
-    /// Installs a new key filter of the sorted store. After a write to that store, a filter that includes the written
-    /// keys must be installed before [`ShardStore::checkpointed`] or [`ShardStore::ingested`] is called. The store
-    /// thread sends its answers in that order.
+    /// Installs a new key filter, which tells which keys the sorted store may have. After a write to the sorted store,
+    /// a filter that includes the written keys must be installed before [`ShardStore::checkpointed`] or
+    /// [`ShardStore::ingested`] is called. The store thread therefore sends the filter before it reports the write.
     pub fn take_filter(&mut self, filter: KeyFilter) {
         self.filter = filter;
     }
 
-    /// True if the sorted store has a newer key filter, and is waiting for the shard to drop the current one. The
-    /// caller should then send [`crate::StoreRequest::Filter`].
+    /// True if the sorted store has a newer key filter than the one installed here. The store cannot free the space of
+    /// replaced runs until the old filter is dropped, so the caller should send [`crate::StoreRequest::Filter`].
     pub fn is_filter_outdated(&self) -> bool {
         self.filter.is_outdated()
     }
@@ -144,7 +146,7 @@ impl ShardStore {
         self.committed = lsn;
     }
 
-    /// Skips the lost records up to `lsn`, during recovery. Their numbers are not reused.
+    /// Advances the last LSN to `lsn` during recovery, past log records that were lost. Their LSNs are not reused.
     pub(crate) fn skip_lost(&mut self, lsn: Lsn) {
         assert!(self.last_lsn <= lsn, "{lsn} is lost, but {} is there", self.last_lsn);
         self.last_lsn = lsn;
@@ -195,8 +197,8 @@ impl ShardStore {
     }
 
     /// Adds newly found wounds (ranges with lost data), and clears the cache because its objects may be outdated. Also
-    /// drops the frozen memtable if it is already checkpointed. Reads served from that memtable would otherwise hide
-    /// that the sorted store has lost those objects.
+    /// drops the frozen memtable if it is already checkpointed. Otherwise that memtable would keep serving objects that
+    /// the sorted store has lost, which would hide the loss.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
@@ -210,9 +212,9 @@ impl ShardStore {
 
     /// Clears the wounds (ranges with lost data) that have been repaired from other replicas.
     ///
-    /// `has_single_copies` means that some keys have no other replica, so wounds for actual data losses stay. `votes`
-    /// tells whether this replica is allowed to take part in Paxos for register keys. If it is not, each cleared wound
-    /// is replaced by a `Promises` wound, which records that restriction.
+    /// If `has_single_copies` is true, some keys have no other replica to repair them from, so the wounds for actual
+    /// data losses stay. `votes` is false if this replica must not take part in Paxos for register keys yet. Each
+    /// cleared wound is then replaced by a `Promises` wound, which records that restriction.
     ///
     /// Returns true if anything changed. The caller must then save the change ([`Wounds::note`]), or the next startup
     /// finds the old wounds.
@@ -237,8 +239,8 @@ impl ShardStore {
         table
     }
 
-    /// Ends an ingestion, which may have written only some objects. Invalidates the cache entries of the ingested keys,
-    /// which may be cached as absent.
+    /// Ends a write of objects that bypassed the log, even if only some of them were written. Invalidates the cache
+    /// entries of their keys, because the cache may list those keys as absent.
     pub fn ingested(&mut self) {
         let ingest_table = self.ingest_table.take();
         let entries =

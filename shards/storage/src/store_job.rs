@@ -21,7 +21,8 @@ impl StoreJob {
     }
 
     /// Creates a job that tells the store which data losses its shard has durably recorded ([`Wounds::note`]). If the
-    /// store has found more losses in the meantime, it reports them, and the shard sends this job again.
+    /// store has found more losses in the meantime, the store reports them to the shard, which records them and sends
+    /// this job again.
     pub fn losses_noted(noted: Wounds) -> StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));

@@ -84,11 +84,11 @@ fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<F
 enum Moment {
     Asked(StoreRequest),
     Done(Flushed),
-    /// No message arrived; the worker's next step is due.
+    /// No message has arrived, but the `StoreWorker` has work that is due.
     Quiet,
     /// The request channel has closed.
     Alone,
-    /// The flush thread has exited. It must have panicked, because it otherwise outlives the store thread.
+    /// The flush thread has exited. It must have panicked, because it normally outlives the store thread.
     Lost,
 }
 

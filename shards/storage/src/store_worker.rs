@@ -87,7 +87,7 @@ pub enum StoreAnswer {
     Lost(Vec<Wound>),
     /// The checkpoint failed for this reason, and will be retried.
     Down(String),
-    /// A checkpoint that had failed has succeeded.
+    /// A checkpoint that had failed has succeeded on a retry.
     Up,
     /// The store thread has exited unexpectedly; no further answers follow.
     Failed(String),
@@ -128,7 +128,8 @@ pub struct StoreWorker {
     upto: Lsn,
     requests: VecDeque<StoreRequest>,
     scans: VecDeque<Scan>,
-    /// True if the last step read a scan page; the checkpoint and the jobs then have priority in the next step.
+    /// True if the worker's last step read a page of a scan. A pending checkpoint or job then goes before the next
+    /// page.
     has_just_scanned: bool,
     checkpoint: Option<Checkpoint>,
     /// A pending bulk change, which starts when no checkpoint is in progress.
@@ -138,7 +139,8 @@ pub struct StoreWorker {
     answers: VecDeque<StoreAnswer>,
     /// The key filter most recently sent to the shard; initially the one from recovery.
     filter: KeyFilter,
-    /// A flush task that waits to be collected with `take_task` and run on another thread.
+    /// A closure that writes a checkpoint or a bulk change. It waits here until the caller collects it with `take_task`
+    /// and runs it on another thread.
     task: Option<FlushTask>,
     is_stopping: bool,
     has_stopped: bool,
@@ -185,12 +187,14 @@ impl StoreWorker {
         self.answers.pop_front()
     }
 
-    /// Takes the task to run on another thread. There is at most one task at a time.
+    /// Takes the pending closure that writes a checkpoint or a bulk change. The caller must run it on another thread.
+    /// There is at most one such closure at a time.
     pub fn take_task(&mut self) -> Option<FlushTask> {
         self.task.take()
     }
 
-    /// The time until the next step is due; `None` if the worker is idle until a request arrives or a task ends.
+    /// The time until `step` must be called again. `None` if the worker has nothing to do until a request arrives or a
+    /// write on another thread ends.
     pub fn next_step(&self, now: Duration) -> Option<Duration> {
         if self.has_stopped {
             return None;
@@ -213,8 +217,8 @@ impl StoreWorker {
         }
     }
 
-    /// True if the worker was asked to stop and may do so. A failed checkpoint is abandoned; the log still has its
-    /// records.
+    /// True if the worker was asked to stop and has finished its remaining work. The worker does not wait to retry a
+    /// failed checkpoint, because the log still has the checkpoint's records.
     fn is_done(&self) -> bool {
         self.is_stopping
             && self.requests.is_empty()
@@ -232,7 +236,8 @@ impl StoreWorker {
         }
     }
 
-    /// Performs the most urgent step, if one is due: at most a few milliseconds of work.
+    /// Performs the most urgent piece of work that is due, such as serving reads or reading a scan page. Takes at most
+    /// a few milliseconds.
     pub fn step(&mut self, now: Duration) {
         if self.next_step(now) != Some(Duration::ZERO) {
             return;
@@ -319,7 +324,8 @@ impl StoreWorker {
         if is_planted(StorageBug::DropLogEarly) { self.task_done(Ok(()), now) } else { self.task = Some(task) }
     }
 
-    /// Handles the result of the last task. A failed checkpoint is retried as a whole after a delay.
+    /// Handles the result of the checkpoint or bulk change that was written on another thread. A failed checkpoint is
+    /// retried as a whole after a delay.
     pub fn task_done(&mut self, outcome: Result<(), SortedStoreError>, now: Duration) {
         // The shard must have the new filter before it drops the written keys from memory.
         self.send_filter();

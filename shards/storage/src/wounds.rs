@@ -189,13 +189,13 @@ impl Wounds {
     }
 
     /// True if the object written at `lsn` under `token` may be outdated because a later write was lost. Pass `Lsn(0)`
-    /// for an absent key. A new data directory does not count as a loss.
+    /// for an absent key. Data that is missing only because the data directory is new does not count as lost.
     pub fn doubt(&self, token: u128, lsn: Lsn) -> bool {
         let is_loss = |wound: &&Wound| wound.cause.is_loss() && lsn <= wound.upto;
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
     }
 
-    /// Returns only the entries for data that this directory once had and has lost. Omits those with the causes
+    /// Returns only the wounds for data that this directory once had and has lost. Omits the wounds with the causes
     /// `NewDirectory` and `Promises`.
     pub(crate) fn losses(&self) -> Wounds {
         self.iter().filter(|wound| wound.cause.is_loss()).cloned().collect::<Vec<_>>().into()
@@ -203,9 +203,9 @@ impl Wounds {
 
     /// Returns the wounds (ranges with lost data) that remain after a repair from the other replicas.
     ///
-    /// `has_single_copies` means that some keys have no other replica, so wounds for actual data losses remain. `votes`
-    /// tells whether this replica is allowed to take part in Paxos for register keys. If it is not, each range keeps a
-    /// `Promises` wound, which records that restriction.
+    /// If `has_single_copies` is true, some keys have no other replica to repair them from, so the wounds for actual
+    /// data losses remain. `votes` is false if this replica must not take part in Paxos for register keys yet. Each
+    /// range then keeps a `Promises` wound, which records that restriction.
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {

@@ -24,8 +24,8 @@ pub(super) const SLICES: usize = 16;
 const SLICE_BITS: u32 = SLICES.ilog2();
 /// The default number of Bloom filter bits per key, which gives a false positive rate of 1 in 2,400.
 const BITS_EACH: usize = 20;
-/// Runs with fewer keys than this use [`BITS_EACH_OF_FEW`] bits per key: such runs are numerous, and take little
-/// memory.
+/// A run (sorted file) with fewer keys than this gets a more precise Bloom filter, with [`BITS_EACH_OF_FEW`] bits per
+/// key. Such runs are numerous, and their filters take little memory.
 const MANY_KEYS: usize = 1 << 16;
 /// Bits per key of a small run, for a false positive rate of 1 in 14,000.
 const BITS_EACH_OF_FEW: usize = 28;
@@ -155,7 +155,7 @@ impl RunFilter {
         matches!(self, RunFilter::Missing)
     }
 
-    /// True if `slice` has no filter and so matches every key.
+    /// True if the ring slice `slice` has no Bloom filter blocks, so that every key in it may be in the run.
     pub(super) fn is_open(&self, slice: usize) -> bool {
         self.blocks(slice).is_none()
     }
@@ -217,8 +217,8 @@ impl FilterBuilder {
         self.hashes.push(hash_of(token));
     }
 
-    /// Marks the keys in the token range from `from` to `to` as unknown, so that the filter matches every key in the
-    /// ring slices that overlap it.
+    /// Declares that the run's keys with tokens from `from` to `to` are unknown. The filter then matches every key in
+    /// each ring slice that overlaps this range.
     pub(crate) fn open(&mut self, from: u128, to: u128) {
         for slice in slice_of(from)..=slice_of(to) {
             self.reach(slice);

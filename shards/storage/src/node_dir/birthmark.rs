@@ -58,7 +58,8 @@ impl Birthmark {
     }
 }
 
-/// A name for the disk of a file system that survives a change of the device number; `None` if there is none.
+/// Returns a persistent name for the disk that holds a file system, or `None` if there is none. The name stays the same
+/// when the disk's device number changes.
 fn disk_name(devices: &Path, device: u64, file_system: u64) -> Option<String> {
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
     let read =

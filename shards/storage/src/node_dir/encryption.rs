@@ -24,7 +24,7 @@ const PARTS: [&str; 2] = ["layout-", "set-aside"];
 /// the probe file that tests the disk.
 const PLAIN: [&str; 3] = [CATALOGUE_DIR, "index-", "probe"];
 
-/// Checks that `keyring` has the keys of all files in a data directory. Changes nothing.
+/// Checks that `keyring` has the cluster keys needed to decrypt every file in a data directory. Changes nothing.
 pub(super) fn check_keys(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
     let is_foreign = |file: &Path| matches!(wrapped(file, keyring), Ok(Wrapped::Foreign));
     let foreign = visit(&parts(directory), &mut |file| match is_foreign(file) {
@@ -39,7 +39,7 @@ pub(super) fn check_keys(directory: &Path, keyring: &Keyring) -> Result<(), Dire
     }
 }
 
-/// True if a file in a data directory is encrypted under one of these keys.
+/// True if any file in a data directory is encrypted under one of the keys in `keyring`.
 pub(super) fn has_encrypted_files(directory: &Path, keyring: &Keyring) -> bool {
     let found = visit(&parts(directory), &mut |file| match wrapped(file, keyring) {
         Ok(Wrapped::Current | Wrapped::Outdated) => ControlFlow::Break(()),

@@ -1,9 +1,9 @@
 //! Locks that give one process exclusive use of a data directory.
 //!
-//! There are two locks. One is on the directory itself: it cannot be removed, and it is the same through every link and
-//! mount. The other is on the file `LOCK`, the only lock that version 0.1.0 knows. That file can be removed, so a
-//! running node recreates it ([`Hold::look`]). If it is missing at startup, `/proc` is searched for a process that has
-//! this directory's log open.
+//! There are two locks. One is on the directory itself, so nobody can delete it, and it applies through every link and
+//! mount. The other is on the file `LOCK`, because version 0.1.0 knows only that lock. The file can be deleted, so a
+//! running node recreates it ([`Hold::look`]). If the file is missing at startup, the node searches `/proc` for a
+//! process that has this directory's log open.
 
 use super::place::LOCK;
 use crate::error::DirectoryError;
@@ -30,7 +30,7 @@ pub struct Hold {
 pub enum HoldState {
     /// This process still holds the lock.
     Kept,
-    /// `LOCK` was removed, and another process has created and locked it since.
+    /// The lock file `LOCK` was deleted, and another process has since created and locked a new one.
     Taken,
 }
 
@@ -53,8 +53,9 @@ impl Hold {
         Ok(Hold { path: path.to_owned(), directory, lock })
     }
 
-    /// Checks that `LOCK` is still the locked file, and recreates and locks it if not. Call it periodically: while the
-    /// file is missing, a node of version 0.1.0 would not see that the directory is in use. May block on the disk.
+    /// Checks that the path `LOCK` still refers to the file that this process has locked. If that file was deleted,
+    /// creates and locks a new one. Call this periodically: while the file is missing, a node of version 0.1.0 would
+    /// not see that the directory is in use. May block on the disk.
     pub fn look(&self) -> HoldState {
         let found = fs::metadata(self.path.join(LOCK));
         let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);

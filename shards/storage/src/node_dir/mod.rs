@@ -68,8 +68,8 @@ impl NodeDir {
     /// Opens and locks the data directory at `path`, after checking that it belongs to this node. A missing directory
     /// is created, accessible to this user only.
     ///
-    /// The node gets a new incarnation unless its last shutdown was clean, and the clean-shutdown mark is durably
-    /// cleared.
+    /// The clean-shutdown mark is durably cleared. If the last shutdown was not clean, the node gets a new incarnation
+    /// number.
     pub fn open(path: &Path, options: &NodeDirOptions) -> Result<NodeDir, DirectoryError> {
         let bytes = options.node_name.len();
         if bytes == 0 || bytes > identity::NAME_BYTES_MAX {
@@ -158,8 +158,8 @@ impl NodeDir {
         self.replace_identity(Identity { is_clean: true, ..self.identity.clone() })
     }
 
-    /// Releases the directory after a tool has used it. Restores the clean-shutdown mark if it was set before and no
-    /// data was lost.
+    /// Releases the directory after an offline tool has used it. Restores the clean-shutdown mark if the mark was set
+    /// when the tool opened the directory and `has_lost` is false, meaning that no data was lost.
     pub fn close_as_found(self, has_lost: bool) -> Result<(), DirectoryError> {
         if self.may_stay_clean && !has_lost { self.close_clean() } else { Ok(()) }
     }

@@ -42,9 +42,9 @@ pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     Ok(drawn)
 }
 
-/// Reads the topology that [`write_topology`] stored in `directory`, or returns `None` if there is none. Fails if
-/// `keyring` lacks the key for any file in the directory; startup reads the topology first, so it fails before changing
-/// anything.
+/// Reads the topology that [`write_topology`] stored in `directory`, or returns `None` if there is none. Also fails if
+/// the directory has any file that `keyring` cannot decrypt. Startup reads the topology first, so a missing key is
+/// noticed before anything is changed.
 pub fn read_topology(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
     if !directory.is_dir() {
         return Ok(None);

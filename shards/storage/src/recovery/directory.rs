@@ -77,8 +77,9 @@ pub(super) async fn open<D: Disk>(
     Ok(directory)
 }
 
-/// Durably adds the sorted store's data losses to the shard's list of wounds (ranges with lost data), and then clears
-/// them in the store. If the store ends at a lower LSN than the manifest says, its newest records count as lost.
+/// Takes over the data losses that the sorted store reports: durably adds them to the shard's wounds (ranges with lost
+/// data), and then tells the store to forget them. If the store's last LSN is lower than the manifest says, any record
+/// up to the manifest's LSN counts as possibly lost.
 async fn take_losses<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,

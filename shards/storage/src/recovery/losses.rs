@@ -51,7 +51,8 @@ impl Losses {
         self.ranges.push(Wound { cause, ..Wound::of_store((0, u128::MAX), upto, None, &what, 0) });
     }
 
-    /// Cancels the loss of a key when a later record of that key has survived.
+    /// Removes the key of `record` from the set of lost keys. `record` is intact and newer than the lost record, so it
+    /// supersedes that record.
     pub(super) fn heal(&mut self, record: &LogRecord<'_>) {
         let (LogRecord::Object { token, routed, .. } | LogRecord::Removed { token, routed }) = record else { return };
         if !self.keys.is_empty() {

@@ -30,8 +30,8 @@ pub(super) struct Replay<'a> {
     is_sealed: bool,
     /// The first LSN of each unusable segment file.
     unusable: Vec<Lsn>,
-    /// The last LSN that the replay has written to the sorted store, and the upper bound of the hybrid logical clock at
-    /// that LSN. `None` if the replay has written nothing there.
+    /// The last LSN that the replay has written to the sorted store, and the upper bound on the hybrid logical clock's
+    /// timestamps at that LSN. `None` if the replay has not written to the sorted store.
     pub(super) spilled: Option<(Lsn, u64)>,
     pub(super) losses: Losses,
     /// True if the log is damaged, even if no record is missing.
@@ -162,7 +162,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// True if the log segment may have held more batches after its last intact one.
+    /// True if batches may have been lost from the end of the log segment, after the last one that was found.
     fn may_have_gone_on(&self, reader: &SegmentReader<'_>, behind: usize) -> bool {
         let is_exact = self.is_sealed && self.next == self.end.next();
         // An all-zero page after the last good batch proves that no batch followed, because a batch starts with

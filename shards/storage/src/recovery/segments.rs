@@ -99,9 +99,9 @@ pub(super) async fn find<D: Disk>(
     Ok(on_disk)
 }
 
-/// Removes trailing log segments that contain no complete batch. A segment overrides any records of earlier segments
-/// from its first LSN on, so removing it makes those records valid again. Returns the content of the last remaining
-/// segment, if it had to be read.
+/// Removes the log segments at the end of the log that contain no complete batch. A segment overrides all records of
+/// earlier segments from its own first LSN on. Removing an empty segment therefore makes the overridden records valid
+/// again. Returns the content of the last remaining segment, if it had to be read.
 pub(super) async fn drop_empty_end<D: Disk>(
     disk: &D,
     on_disk: &mut FoundSegments,

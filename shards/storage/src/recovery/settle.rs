@@ -1,12 +1,12 @@
 //! The last phase of recovery, which makes the recovered state durable.
 //!
-//! If nothing is damaged, this only preallocates the log's reserved space, and writes a manifest if records were
-//! spilled to the sorted store.
+//! If nothing is damaged, this phase only preallocates the log's reserved space. It also writes a manifest if the
+//! replay has written records to the sorted store.
 //!
-//! If there is damage, all remaining records are written to the sorted store, and the losses to the list of wounds
-//! (ranges with lost data). Then the manifest records that no segment is needed. Only after that are the damaged
-//! segments set aside and the others removed. After a crash in between, recovery finds the same damage again and counts
-//! it only once.
+//! If there is damage, all remaining records are written to the sorted store, and the losses are added to the list of
+//! wounds (ranges with lost data). Then the manifest records that no log segment is needed. Only after that are the
+//! damaged segments quarantined and the others removed. After a crash between these steps, recovery finds the same
+//! damage again and counts it only once.
 
 use super::directory::{Directory, everything};
 use super::replay::Replay;

@@ -1,10 +1,10 @@
 //! Size-tiered compaction by token range: selects the runs (sorted files) and ranges to merge next. The choice depends
 //! only on the runs' names and sizes, and needs no I/O.
 //!
-//! The runs that overlap a token range are grouped by age into *layers*: runs whose age ranges overlap form one layer.
-//! A merge takes neighbouring layers, and covers the token range of its newest input. It never takes only a part of a
-//! wider, newer run. The other parts of that run would then be merged at different times, which would multiply the
-//! number of files.
+//! Each run holds the data of a range of checkpoints. Within a token range, runs whose checkpoint ranges overlap form
+//! one *layer*. A merge takes layers that are adjacent in age, and covers the whole token range of its newest input. If
+//! it took only a part of that run, the other parts would be merged at different times, which would multiply the number
+//! of files.
 
 use super::name::{Area, Tokens};
 use super::usage::Weight;
@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 const INPUTS_MAX: usize = 64;
 /// The minimum number of bytes that rewriting a run must free to be worthwhile on a full disk.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
-/// The maximum number of bytes that compaction rewrites to free one byte on a full disk. At this limit it rewrites a
-/// gigabyte to free four megabytes.
+/// The limit on write amplification when compaction frees space on a full disk: the most bytes rewritten per byte
+/// freed. At this limit, compaction rewrites a gigabyte to free four megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
 
 /// A token range in which a run (sorted file) is live, that is, has not been replaced by a merge.
@@ -65,8 +65,8 @@ struct Layer {
     weight: Weight,
     /// The maximum number of runs in this layer (group of runs of the same age) that cover any one token.
     depth: usize,
-    /// Set if this layer (group of runs of the same age) is a single run that is live in exactly the token range being
-    /// examined. Only such a layer can be the newest input of a merge.
+    /// The only run of this layer (group of runs of the same age), if that run is live in exactly the token range being
+    /// examined. `None` for any other layer, which then cannot be the newest input of a merge.
     own: Option<Segment>,
 }
 
@@ -153,9 +153,9 @@ fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens)
     layers
 }
 
-/// Selects the inputs of a size-tiered merge from `stack`, a list of layers (groups of runs of the same age). It takes
-/// as many of the newest layers as possible, provided that they have enough runs and that none is much larger than the
-/// others.
+/// Selects the inputs of a size-tiered merge from `stack`, a list of layers (groups of runs of the same age). Takes as
+/// many of the newest layers as possible under two conditions: together they have enough runs, and no layer is much
+/// larger than the others.
 ///
 /// With this rule, a record is rewritten once each time its run grows ninefold.
 fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
@@ -175,9 +175,11 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     window
 }
 
-/// Selects the inputs of a merge that reclaims garbage from `stack`, a list of layers (groups of runs of the same age).
-/// It takes the newest layers that are each at least 25 % garbage. Returns them only if one of them is half garbage, or
-/// if about a third of the whole stack is garbage.
+/// Selects the inputs of a merge that reclaims garbage. `stack` lists the layers (groups of runs of the same age),
+/// oldest first. The candidates are the newest layers that are each at least 25 % garbage.
+///
+/// Returns the candidates in three cases: one of them is at least half garbage; about a third of the whole stack is
+/// garbage; or there are several and all are empty.
 fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;

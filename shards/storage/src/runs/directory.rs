@@ -55,10 +55,10 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
 }
 
 /// Opens the runs (sorted files) in the directory, without their indexes, and also returns the highest run number in
-/// use. Removes replaced and unfinished files, and sets aside those that cannot be opened.
+/// use. Removes replaced and unfinished files, and quarantines runs that cannot be opened.
 ///
-/// `known` lists the runs that existed earlier. Without it, the loss of a merge's output file would go unnoticed as
-/// long as all inputs of that merge still exist.
+/// `known` lists the runs that existed earlier. This list reveals the loss of a merge's output file, which would
+/// otherwise go unnoticed as long as all inputs of that merge still exist.
 pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunName>) -> io::Result<(RunSet<D>, u32)> {
     let files = run_ready(disk.list(""))?;
     let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();

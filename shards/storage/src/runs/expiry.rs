@@ -5,7 +5,8 @@
 /// most 1/64 of the purgeable bytes is noticed late.
 pub(super) const BUCKETS_MAX: usize = 64;
 
-/// A bucket of the purge-time histogram: the total number of objects and bytes whose purge time is at or before `at`.
+/// A bucket of a cumulative histogram. It holds the number and total size of all objects whose purge time is at or
+/// before `at`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Bucket {
     pub(super) at: u64,

@@ -1,8 +1,9 @@
-//! The sparse index of a run (sorted file). It has about one entry, called a *fence*, per page of records, holding some
-//! bits of the first record's token and its offset.
+//! The sparse index of a run (sorted file). It has about one entry, called a *fence*, per page of records. A fence
+//! holds the file offset of a record and 32 bits of that record's token.
 //!
-//! A get finds the last fence that is not above its token, and reads the bytes up to the next fence. Tokens are hashes,
-//! so 32 of their bits are enough to tell the pages of a run apart, regardless of the length of the keys.
+//! A get finds the last fence at or below the token that it looks for, and reads the file from there up to the next
+//! fence. Tokens are hashes, so 32 of their bits are enough to tell the pages of a run apart, regardless of the length
+//! of the keys.
 
 use crate::limits::PAGE_BYTES;
 use core::ops::Range;
@@ -36,7 +37,8 @@ pub(crate) struct Fences {
     pub(super) thinning: u8,
 }
 
-/// Returns the sparse index key of `token`: the top 32 significant bits of its offset within the range `tokens`.
+/// Converts `token` to a 32-bit key of the sparse index. The key is the token's distance from the start of the range
+/// `tokens`, reduced to its top 32 significant bits.
 fn key_of(tokens: Tokens, token: u128) -> u32 {
     let shift = (u128::BITS - (tokens.to - tokens.from).leading_zeros()).saturating_sub(u32::BITS);
     ((token - tokens.from) >> shift) as u32
@@ -44,9 +46,9 @@ fn key_of(tokens: Tokens, token: u128) -> u32 {
 
 /// Returns the index of the first fence (sparse index entry) whose key is greater than `key`.
 ///
-/// Keys are evenly distributed, so two interpolation steps land within a few fences of the result, at the cost of two
-/// cache misses where a binary search has a dozen. An exponential search continues from there, which bounds the cost
-/// for any other distribution.
+/// Keys are evenly distributed, so two steps of interpolation search land within a few fences of the result. That costs
+/// two cache misses, compared with a dozen for a binary search. An exponential search continues from there, which
+/// bounds the cost for any other distribution.
 fn first_above(fences: &[Fence], key: u32) -> usize {
     let Some(last) = fences.last().filter(|last| key < last.key) else { return fences.len() };
     let fences_a_key = (fences.len() - 1) as f64 / f64::from(last.key);
@@ -120,8 +122,8 @@ impl FenceBuilder {
         self.previous = Some((key, spot.offset + u64::from(spot.bytes)));
     }
 
-    /// Tells the builder that some records are skipped because their keys are unknown. The previous sparse index entry
-    /// then covers those records too.
+    /// Tells the builder that some records of the run are not passed to it, because their keys are unknown. The
+    /// previous sparse index entry then covers those records too.
     pub(super) fn skip(&mut self) {
         self.last();
         self.previous = None;

@@ -26,7 +26,8 @@ const STRETCH_BYTES: usize = 40;
 /// The footer of a run file: its metadata and the offsets of its sections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footer {
-    /// The store's last LSN just before this run was added. The next field, `upto`, is the last LSN just after.
+    /// The store's last LSN just before this run was added to the store. The field `upto` holds the store's last LSN
+    /// just after that.
     pub(crate) since: Lsn,
     pub(crate) upto: Lsn,
     /// The file offset of the run's summary (key index). `directory_at` is the offset of its block directory.

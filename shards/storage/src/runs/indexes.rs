@@ -65,8 +65,8 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Loads those of a run's indexes (Bloom filter and sparse index) that `wanted` selects. The returned flag is true
-    /// if they had to be rebuilt from the run's keys.
+    /// Loads a run's Bloom filter and sparse index, as far as `wanted` asks for them. Also returns a flag that is true
+    /// if an index had to be rebuilt from the run's keys.
     fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
         let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
         let mut filter = match wanted.has_filter {
@@ -103,9 +103,9 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Builds a run's Bloom filter and outline (sparse index and purge times) from the run's key index. After a change
-    /// of the shard count, several shards can share these files through hard links, so both also cover the keys of the
-    /// other shards.
+    /// Builds a run's Bloom filter and outline (sparse index and purge times) from the run's key index. The filter and
+    /// the outline cover all keys in the run, even keys of other shards. This is because several shards can share the
+    /// same files through hard links after a change of the shard count.
     fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
         let run = &*part.run;
         let mut filter = FilterBuilder::default();

@@ -44,8 +44,8 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Computes which runs are live for which tokens. `lost` lists runs whose files are missing; they still supersede
-    /// older runs, and leave gaps.
+    /// Computes which runs are live for which tokens. `lost` lists runs whose files are missing. A lost run still
+    /// supersedes the runs that it replaced, so the data that it held is missing from the result.
     pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
         let all: Vec<&RunName> = names.iter().chain(lost).collect();
         let borders = all.iter().flat_map(|name| [name.area.tokens.from, name.area.tokens.to.wrapping_add(1)]);

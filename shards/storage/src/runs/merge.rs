@@ -17,12 +17,13 @@ use std::io;
 /// Temporary name of the run that a merge writes.
 const NEW_MERGE: &str = "new-merge";
 
-/// Chooses the token at which an output run of a merge ends. Prefers boundaries aligned to a power of two, such as the
-/// borders of virtual nodes, so that later merges split at the same tokens.
+/// The token range of the output run that a merge is writing, and the state for choosing where that range ends. Ends
+/// that are aligned to a power of two, such as the borders of virtual nodes, are preferred, so that later merges split
+/// at the same tokens.
 struct Cut {
     tokens: Tokens,
-    /// True once the token at which the output run ends has been chosen. This happens when the run is half full, and
-    /// the choice is aligned to a power of two.
+    /// True once the token at which the output run ends has been chosen. A token aligned to a power of two is chosen
+    /// when the run is half full.
     is_planned: bool,
 }
 
@@ -99,7 +100,8 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-/// Copies a record. A damaged one is replaced by a `Lost` marker, so that no older version of its key reappears.
+/// Copies a record to the output run. If the record is damaged, writes a `Lost` marker instead, so that no older
+/// version of its key reappears.
 pub(super) fn copy_record<D: RunDisk>(
     merged: &mut Merged<D>,
     newest: &Newest,

@@ -68,12 +68,13 @@ pub(super) struct Ahead {
     pub(super) first_record_bytes: usize,
 }
 
-/// The read position in one run.
+/// A cursor that reads the entries of one input run of a merge.
 struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
     /// The token ranges still to read, in reverse order.
     ranges: Vec<Tokens>,
-    /// The indexes of the summary blocks (stretches) that remain to be loaded for the next token range.
+    /// The indexes of the blocks of the run's summary (key index) that still have to be loaded for the next token
+    /// range.
     stretches: Range<usize>,
     summary: Bytes,
     at: usize,
@@ -86,13 +87,15 @@ type Head = (Reverse<(u128, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
-    /// The run readers that have not started yet, each as its first token and its index, in descending order. Readers
-    /// start lazily, so that only runs that overlap the current token use memory.
+    /// The readers of the input runs that have not started yet, as pairs of first token and reader index, in descending
+    /// order. A reader starts only when the merge reaches its first token, so that only the runs that overlap the
+    /// current token use memory.
     waiting: Vec<(u128, usize)>,
     heads: BinaryHeap<Head>,
     /// The indexes of exhausted readers. Their buffers are freed after the caller has read the current record.
     ended: Vec<usize>,
-    /// Token ranges in which neither the index entries nor the records are readable, so the merge misses some keys.
+    /// The token ranges that the merge had to skip, because both the key index and the records of a run are unreadable
+    /// there.
     pub(crate) gaps: Vec<Wound>,
     /// The total size in bytes of the records that the merge skipped because their keys have newer records.
     pub(super) replaced_bytes: u64,

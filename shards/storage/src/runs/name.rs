@@ -104,8 +104,8 @@ impl fmt::Display for RunName {
 }
 
 impl RunName {
-    /// Returns the name of a run that covers the whole ring. `position` serves both as its rank in age order and as its
-    /// sequence number.
+    /// Returns the name of a run that covers the whole ring and holds the checkpoint with the number `position`. The
+    /// run's sequence number is also `position`.
     pub(crate) fn at(position: u32) -> RunName {
         RunName { area: Area::at(position), number: position, shared: None }
     }

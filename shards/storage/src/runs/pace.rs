@@ -17,8 +17,9 @@ use core::time::Duration;
 
 /// The compaction pressure (backlog, from 0 to 2) at which compaction stops pausing.
 pub(super) const FULL_SPEED: f64 = 1.0;
-/// Scales the delay of a checkpoint when compaction is furthest behind. For each byte of the checkpoint, the delay
-/// gives compaction the time to write this many bytes. That is more than compaction needs to keep up.
+/// Determines how long a checkpoint is delayed when compaction is furthest behind. For each byte of the checkpoint, the
+/// delay is the time that compaction takes to write this many bytes. That is more time than compaction needs to keep
+/// up.
 const MERGED_BYTES_EACH: f64 = 8.0;
 /// The longest delay that compaction backpressure imposes on one checkpoint.
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);

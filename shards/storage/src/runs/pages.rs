@@ -12,8 +12,9 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
 
-/// Saves the read-ahead buffers of recent scan pages for reuse, oldest first, each with the token at which its page
-/// ended. Several scans can interleave, and each one moves forward through the tokens.
+/// The read-ahead buffers that recent scan pages have left for reuse, oldest first. Several scans can interleave, and
+/// each moves forward through the tokens. Each set of buffers is therefore stored with the token at which its page
+/// ended, which lets the next page of the same scan find it.
 #[derive(Debug, Default)]
 pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
 

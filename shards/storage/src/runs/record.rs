@@ -1,7 +1,7 @@
-//! Encoding of the records in a run, and of the entries that describe them.
+//! Encoding of the records in a run (sorted file), and of the entries in the run's key index.
 //!
-//! A record contains its key, its LSN and a checksum over everything, so a read at a wrong offset is detected. An entry
-//! gives the position and kind of a record, without the object.
+//! A record contains its key, its LSN and a checksum over everything, so a read at a wrong offset is detected. An index
+//! entry gives the position and kind of a record, without the object.
 
 use crate::bytes_at::{u16_at, u32_at, u64_at};
 use crate::limits::{OBJECT_BYTES_MAX, ROUTED_BYTES_MAX};

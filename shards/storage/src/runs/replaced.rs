@@ -1,7 +1,8 @@
 //! Estimates how many bytes of each run are superseded by newer records, and saves the estimates in a file. Compaction
-//! uses them to select runs.
+//! uses the estimates to select runs.
 //!
-//! Finding the older record that a record supersedes costs a read, so only a sample of each new run is looked up.
+//! It takes a disk read to find out which older record a new record supersedes. Only a sample of the records of each
+//! new run is therefore looked up.
 
 use super::RunDisk;
 use super::lookup::Lookup;
@@ -78,8 +79,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(())
     }
 
-    /// Saves each run's count of superseded bytes for the next startup. If saving fails, the next startup counts again.
-    /// The file also lists the names of lost runs, until other runs replace them.
+    /// Saves each run's count of superseded bytes to a file, for the next startup. If saving fails, the next startup
+    /// counts again. The file also names the runs whose files are lost, until other runs replace them.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();

@@ -7,11 +7,11 @@
 use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RunLimits};
 
-/// The disk space, in bytes, that a merge leaves free while the disk accepts puts, in addition to the size of its
-/// output. A node refuses puts when less than this is free.
+/// The disk space, in bytes, that must remain free after a merge has written its output, as long as the disk accepts
+/// puts. A node refuses puts when less than this is free.
 const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// Limits the free space that a merge must leave on a small disk to the disk's size divided by this number. The
-/// threshold at which a node refuses puts uses the same fraction.
+/// On a small disk, a merge needs to leave free only the disk's size divided by this number. The free space below which
+/// a node refuses puts is capped at the same fraction.
 const FREE_PART: u64 = 8;
 /// The minimum free space, in bytes, that a merge on a full disk needs to write a partial output run. Each run has an
 /// overhead of several pages.

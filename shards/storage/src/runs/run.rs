@@ -48,8 +48,8 @@ pub(crate) struct Run<D: RunDisk> {
     stretches: Box<[Stretch]>,
     /// The hash that identifies this run, computed from its footer and directory. See [`identity_of`].
     pub(super) identity: u64,
-    /// The memory that the run's Bloom filter needs, in bytes. It is an estimate until the run's indexes are first
-    /// loaded, and so is `fence_bytes`.
+    /// The memory that the run's Bloom filter needs, in bytes. This field and `fence_bytes` are estimates until the
+    /// run's indexes are first loaded.
     filter_bytes: AtomicUsize,
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
@@ -169,7 +169,7 @@ impl<D: RunDisk> Run<D> {
         if is_it { Ok(record) } else { Err(damaged(format!("{}: unexpected record at offset {offset}", self.label))) }
     }
 
-    /// The entry of a key in this run.
+    /// Looks up `key` in the run's key index, and returns its index entry if there is one.
     pub(crate) fn find(&self, key: &[u8]) -> io::Result<Option<Entry>> {
         let Some(at) = self.stretch_of(token_at(key)) else { return Ok(None) };
         let summary = self.summary(at, &mut ReadAhead::default())?;
@@ -220,8 +220,8 @@ impl<D: RunDisk> Run<D> {
         checked_summary(buffer.read(&self.file, stretch.summary_at, bytes, self.footer.directory_at)?, stretch)
     }
 
-    /// Creates the wound (record of lost data) for the unreadable summary block `at`. It marks that unknown keys within
-    /// `tokens` are missing.
+    /// Creates a wound (record of lost data) for block `at` of the run's key index, which is unreadable. The wound says
+    /// that unknown keys within `tokens` are missing.
     pub(crate) fn lost_stretch(&self, at: usize, tokens: Tokens, error: &io::Error) -> Wound {
         let Tokens { from, to } = self.tokens_of(at).and(tokens).unwrap_or(tokens);
         Wound::of_store((from, to), self.footer.upto, None, &format!("{}: {error}", self.label), unix_seconds())

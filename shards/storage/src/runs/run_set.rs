@@ -50,7 +50,8 @@ impl<D: RunDisk> Part<D> {
         next.is_some_and(|live| live.from <= tokens.to)
     }
 
-    /// The token ranges in which the run must stay live when a newer run covers `area`.
+    /// Returns the token ranges in which this run is expected to stay live after a new run is added that covers the
+    /// checkpoints and tokens of `area`.
     fn live_after(&self, area: Area) -> Vec<Tokens> {
         let own = self.run.name.area;
         if own.first < area.first || area.last < own.last {

@@ -51,8 +51,8 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) horizon: AtomicU64,
     /// True if the disk is full and accepts no puts.
     pub(super) is_full: AtomicBool,
-    /// The token ranges that a merge found completely unreadable. The flag is true once the shard has recorded the
-    /// range as lost data. Until then, merges over that range fail.
+    /// The token ranges that a merge found completely unreadable. Each comes with a flag that is true once the shard
+    /// has recorded the range as lost data. Merges over a range fail while its flag is false.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
     /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
@@ -167,8 +167,9 @@ impl<D: RunDisk> StoreState<D> {
         self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Publishes a written run by renaming the temporary file `name`. `base` is the snapshot of runs from which it was
-    /// built. If the runs that it would replace have changed since that snapshot, returns `None` and changes nothing.
+    /// Publishes a finished run by renaming the temporary file `name`. `base` is the snapshot of the store from which
+    /// the new run was built. If the runs that the new run would replace have changed since that snapshot, returns
+    /// `None` and changes nothing.
     pub(super) fn place(
         &self,
         name: &str,
@@ -237,8 +238,8 @@ impl<D: RunDisk> StoreState<D> {
         retired.sets.push(before);
     }
 
-    /// Closes replaced runs and punches holes into partly replaced ones, unless a reader still needs them. Returns
-    /// false if a reader still holds an old run or run set.
+    /// Frees the disk space of replaced runs that no reader needs any more. Closes the fully replaced runs, and punches
+    /// holes into the partly replaced ones. Returns false if a reader still holds an old run or run set.
     pub(super) fn release(&self) -> bool {
         let (oldest, is_done, unused) = {
             let _changing = self.change();
@@ -258,8 +259,8 @@ impl<D: RunDisk> StoreState<D> {
         is_done
     }
 
-    /// Returns an error unless the shard has recorded every unreadable range in `gaps` as lost data. Remembers the
-    /// unrecorded ranges, so that they can be reported to the shard.
+    /// Checks that the shard has recorded every unreadable range in `gaps` as lost data, and returns an error if not.
+    /// Remembers the unrecorded ranges, so that they can be reported to the shard.
     pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
         let mut unreadable = lock(&self.unreadable);
         let mut outcome = Ok(());

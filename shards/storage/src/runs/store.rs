@@ -144,7 +144,8 @@ impl<D: RunDisk> RunStore<D> {
         SortedStoreError::failed(&self.path, error)
     }
 
-    /// Wraps `change` in a flush task that may run on any thread and wakes compaction afterwards.
+    /// Wraps `change` in a closure that may run on any thread. The closure applies the change to the store, and then
+    /// wakes the compaction thread.
     fn task(&self, change: impl FnOnce(&StoreState<D>) -> io::Result<()> + Send + 'static) -> FlushTask {
         let (state, path) = (self.state.clone(), self.path.clone());
         Box::new(move || {
@@ -154,8 +155,8 @@ impl<D: RunDisk> RunStore<D> {
         })
     }
 
-    /// Returns a task that writes a memtable as a new run. If `is_ingest` is true, the objects have bypassed the log,
-    /// and the task skips keys that already have an object.
+    /// Returns a closure that writes a memtable as a new run. `is_ingest` is true for objects that have bypassed the
+    /// log; keys that already have a stored object are then skipped.
     fn write(&self, table: &Arc<FrozenMemtable>, is_ingest: bool) -> FlushTask {
         let (table, delayed_micros) = (table.clone(), self.delayed_micros.clone());
         self.task(move |state| {

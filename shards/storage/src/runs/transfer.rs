@@ -60,7 +60,8 @@ pub(crate) fn imported_records(chunks: &[Bytes], accept: &mut Accept) -> io::Res
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Imports `records`, which must be sorted by key, with LSN 0. Keys that already have an object keep it.
+    /// Adds `records` to the store with LSN 0, skipping the keys that already have a stored object. `records` must be
+    /// sorted by key.
     pub(super) fn import(&self, records: &[Record]) -> io::Result<()> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(()) };
         let tokens = Tokens { from: token_at(first.key()), to: token_at(last.key()) };
@@ -88,7 +89,7 @@ impl<D: RunDisk> StoreState<D> {
         })
     }
 
-    /// True if a key has no object, not even a damaged one.
+    /// True if the store has no object for `key`. A damaged object counts as present.
     pub(super) fn lacks(&self, key: &[u8]) -> io::Result<bool> {
         match self.get(key) {
             Err(error) if error.kind() != io::ErrorKind::InvalidData => Err(error),

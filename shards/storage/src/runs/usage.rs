@@ -21,7 +21,8 @@ pub(super) struct Usage {
     pub(super) dead_bytes: u64,
     /// True once the records that this run supersedes have been added to the `dead_bytes` of older runs.
     pub(super) is_counted: bool,
-    /// The token ranges that were live the last time holes were punched into the run's file.
+    /// The token ranges in which the run was live when holes were last punched into its file. The records in these
+    /// ranges are still on disk.
     unpunched: Vec<Tokens>,
     pub(super) punched_bytes: u64,
 }
@@ -62,8 +63,9 @@ fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
 }
 
 impl<D: RunDisk> Run<D> {
-    /// Updates the run's usage after its live token ranges have changed to `live`. Finds the byte ranges of their
-    /// records, and scales the estimate of dead bytes in proportion, assuming that dead records are evenly distributed.
+    /// Updates the run's space accounting after its live token ranges have changed to `live`. Finds the byte ranges of
+    /// the records that are still live. The estimate of dead bytes shrinks in proportion, which assumes that dead
+    /// records are evenly distributed.
     pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();

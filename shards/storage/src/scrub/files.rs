@@ -70,9 +70,9 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
     found
 }
 
-/// Checks that a closed log segment has intact batches up to the first record of the next segment. Invalid data after
-/// that point is acceptable: a segment abandoned after a failed write has a torn end, and the next segment begins with
-/// the record that failed.
+/// Checks that a closed log segment has intact batches up to the LSN at which the next segment begins. Invalid data
+/// after that LSN is acceptable. It occurs when a write fails: the segment is abandoned with a torn end, and the next
+/// segment begins with the record that failed.
 fn check_closed(
     path: &Path,
     keyring: &Keyring,

@@ -70,8 +70,8 @@ pub fn check_shard_store(
     found
 }
 
-/// True if the store has a record of `key` newer than `lsn`. Damage to the older record is then harmless, and
-/// compaction will drop it.
+/// True if the store has a record of `key` newer than `lsn`. Damage to the record at `lsn` is then harmless, because
+/// compaction will drop that record.
 fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
     let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
     let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);

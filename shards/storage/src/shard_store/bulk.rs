@@ -11,11 +11,11 @@ pub(super) fn covers(ranges: &[(u128, u128)], token: u128) -> bool {
 }
 
 impl ShardStore {
-    /// Returns the tokens in `range` whose newest entries are only in the memtables, in ascending order.
+    /// Returns the tokens in `range` whose newest writes are only in the memtables, in ascending order.
     ///
     /// The sorted store's objects for these tokens are outdated, and must not be exported to another replica. The newer
-    /// entry could be a tombstone that the other replicas have already purged, so the export would bring back a deleted
-    /// value.
+    /// write could be a delete whose tombstone the other replicas have already purged. Exporting the old object would
+    /// then bring back a deleted value.
     pub fn tokens_in_memory(&self, range: (u128, u128)) -> Vec<u128> {
         let ranges = [range];
         let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();

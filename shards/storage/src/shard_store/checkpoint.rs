@@ -65,7 +65,8 @@ impl ShardStore {
         Some(frozen)
     }
 
-    /// Freezes the active table if the log has records that no checkpoint covers.
+    /// Freezes the active memtable and starts an empty one. Does nothing if no record was appended since the last
+    /// freeze.
     fn rotate(&mut self) {
         if self.last_lsn == self.frozen_upto {
             return;
@@ -128,8 +129,8 @@ impl ShardStore {
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
 
-    /// Returns how full the active memtable is, where 1 means full, if a checkpoint is in progress. Returns 0 if no
-    /// frozen memtable is waiting to become durable in the sorted store.
+    /// Returns how full the active memtable has become while a checkpoint is in progress, where 1 means full. Returns 0
+    /// if no checkpoint is in progress.
     pub fn fill_beside_checkpoint(&self) -> f64 {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
@@ -145,12 +146,12 @@ impl ShardStore {
         self.active.bytes() >= self.limits.memtable_bytes_max || self.log_bytes >= self.limits.log_bytes_max
     }
 
-    /// During log replay, takes the active memtable if it is full, so that a log larger than memory can be recovered.
-    /// The caller must write it to the sorted store immediately.
+    /// Takes the active memtable during log replay if it is full, so that a log larger than memory can be recovered.
+    /// The caller must write the memtable to the sorted store immediately.
     ///
-    /// Here, full means twice the normal memtable size, so that everything that was in memory before the restart fits.
-    /// The first checkpoint then writes that data while the shard serves requests, which is faster than writing it
-    /// during startup.
+    /// Here, full means twice the normal memtable size. The two memtables that were in memory before the restart then
+    /// fit without a write during startup. The first checkpoint writes their data later, while the shard already serves
+    /// requests.
     pub(crate) fn spill_if_full(&mut self) -> Option<FrozenMemtable> {
         (2 * self.limits.memtable_bytes_max <= self.active.bytes()).then(|| self.spill())
     }
@@ -164,9 +165,9 @@ impl ShardStore {
         FrozenMemtable::new(table, self.last_lsn, self.hlc_bound, None)
     }
 
-    /// Counts `bytes` of existing log files towards the next checkpoint. Each startup leaves a log file behind, full or
-    /// not, which the next startup must read completely. Counting them makes a checkpoint due after several restarts in
-    /// a row, even with little data.
+    /// Counts `bytes` of existing log files towards the log size that triggers a checkpoint. Each startup leaves a log
+    /// file behind, and the next startup must read that file completely even if it holds little data. Counting the
+    /// files makes a checkpoint due after several restarts in a row, which removes them.
     pub(crate) fn count_log_files(&mut self, bytes: u64) {
         if self.last_lsn != self.frozen_upto {
             self.log_bytes = self.log_bytes.max(bytes);

@@ -11,8 +11,8 @@ use crate::record::Lsn;
 use std::sync::Arc;
 
 impl ShardStore {
-    /// True if flushing could free disk space: either the memtables hold deletes after LSN `since` that the sorted
-    /// store lacks, or a checkpoint would free whole log segments.
+    /// True if writing to the sorted store could free disk space. That is so if the memtables hold deletes after LSN
+    /// `since`, or if a checkpoint would make whole log segments obsolete.
     pub fn would_free_room(&self, since: Lsn) -> bool {
         since < self.tables().map(|table| table.last_delete).max().unwrap_or_default()
             || SEGMENT_BYTES <= self.log_bytes

@@ -135,8 +135,9 @@ impl ShardStore {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
-    /// Starts a get that reads from the runs on disk. The caller must pass the result to [`ShardStore::loaded`]. The
-    /// result comes from [`ColdStep::Done`], or from the store thread if the get returned [`ColdStep::Slow`].
+    /// Starts a get that reads from the runs (sorted files) on disk, and returns its state and first step. The get ends
+    /// either with [`ColdStep::Done`], which holds the result, or with [`ColdStep::Slow`], after which the store thread
+    /// must read the key. In both cases the caller must pass the result to [`ShardStore::loaded`].
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
         let mut get = ColdGet::new(read, self.filter.clone());
         let step = get.next_run();
@@ -150,9 +151,9 @@ impl ShardStore {
         self.checked(get, step)
     }
 
-    /// Validates the next step of a get that reads from disk, and updates the statistics. Normally returns `step`
-    /// unchanged. Redirects the get to the store thread if the runs have changed since it began, or if its key is being
-    /// imported.
+    /// Checks that a get which reads from disk may proceed with `step`, and counts the step in the statistics. Normally
+    /// returns `step` unchanged. Redirects the get to the store thread if the runs have changed since the get began, or
+    /// if its key is being imported.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
         let step = if is_stale || is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
@@ -170,8 +171,9 @@ impl ShardStore {
 
     /// Caches the result of a read from the sorted store, and returns the answer for the reader.
     ///
-    /// Read results and checkpoint completions must be handled in the order in which the store thread sent them. That
-    /// ensures that any later write is still in a memtable, so an outdated object cannot enter the cache.
+    /// Read results and checkpoint completions must be handled in the order in which the store thread sent them. Any
+    /// write that the read has missed is then still in a memtable, where this function finds it. An outdated object
+    /// therefore cannot enter the cache.
     pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> ReadResult {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(newer) = newest(&self.active, &self.frozen, &key) {

@@ -19,7 +19,8 @@ pub(crate) use error::is_damage;
 pub use open::{Engine, STORE_DIR, StoreConfig, UnknownEngine, open_store};
 pub use page::{PageLimits, ScanEntry, ScanPage, SortedEntry, StoreSizes, Stored};
 
-/// The slow part of a checkpoint: writes and syncs. May run on another thread.
+/// A closure that performs the slow part of a checkpoint or bulk change: the disk writes and syncs. May run on another
+/// thread.
 pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 
 /// A sorted store. Its methods block, and one thread (the store thread) calls them.
@@ -54,8 +55,8 @@ pub trait SortedStore: Send {
     /// The task verifies each record, and fails if one is damaged. It imports the records for which `accept` returns
     /// true, given their token, routed key and object.
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
-    /// Returns a task that removes all entries in these inclusive token ranges, without reading them. Run it in the
-    /// same way as a checkpoint's task.
+    /// Returns a closure that removes all entries in these inclusive token ranges, without reading them. Run it in the
+    /// same way as the closure that `checkpoint` returns.
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
     /// Starts writing a frozen memtable, whose entries replace older ones. A removal is kept as an entry without an
     /// object.
@@ -65,8 +66,8 @@ pub trait SortedStore: Send {
     /// the memtable's last record. After an error the whole memtable must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Like [`SortedStore::checkpoint`], but for objects that bypass the log. An object that is already stored is never
-    /// overwritten, because it may be newer. This holds even if it is damaged on disk, because it may still be held in
-    /// memory.
+    /// overwritten, because it may be newer than the incoming one. This holds even if the stored object is damaged on
+    /// disk, because the shard may still have an intact copy in memory.
     fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
     /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.

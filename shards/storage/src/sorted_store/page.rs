@@ -74,7 +74,7 @@ pub struct ScanPage {
 pub struct StoreSizes {
     /// The size of the store's files, in bytes.
     pub disk_bytes: u64,
-    /// Bytes of `disk_bytes` that no newer record has replaced.
+    /// The part of `disk_bytes` that holds records which no newer record has replaced, in bytes.
     pub live_bytes: u64,
     /// Bytes written since the store was opened.
     pub written_bytes_total: u64,

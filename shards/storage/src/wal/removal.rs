@@ -1,7 +1,7 @@
 //! Removes old log segments, keeping one as a spare for reuse.
 //!
-//! On a full disk no spare is kept. If there is no space for the files of a checkpoint, the reserve (space preallocated
-//! for the log) shrinks too.
+//! On a full disk no spare is kept. If a checkpoint still has no space for its files, the log also releases part of its
+//! reserve (space preallocated for a full disk).
 
 use super::{RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR, WalWriter, make_reserve};
 use crate::disk::Disk;
@@ -35,9 +35,9 @@ impl<D: Disk> WalWriter<D> {
         Ok(true)
     }
 
-    /// Removes the segments whose records all precede `lsn`, oldest first, and returns their count. The open segment
-    /// stays, and one removed segment may become the spare. After an error, the next call or the next start removes the
-    /// remaining segments.
+    /// Removes the log segments whose records all precede `lsn`, oldest first, and returns their count. The segment
+    /// being written is never removed. One of the removed segments may be renamed and kept as a spare for reuse. After
+    /// an error, the next call or the next startup removes the remaining segments.
     pub async fn remove_before(&mut self, lsn: Lsn) -> Result<usize, StorageError> {
         let removable = self.removable_before(lsn);
         let mut is_spared = false;

@@ -85,13 +85,14 @@ pub struct WalWriter<D: Disk> {
     pub(super) limits: WalLimits,
     pub(super) position: WalPosition,
     pub(super) open: Option<OpenSegment<D::File>>,
-    /// Segments of the standard length that this writer has filled without errors. Only these are eligible to be kept
-    /// as the spare for reuse.
+    /// The log segments of standard length that this writer has filled without errors. Only such a segment can be kept
+    /// as a spare for reuse once it is obsolete.
     pub(super) filled: Vec<SegmentId>,
     /// True if a spare segment durably exists at [`SPARE_PATH`].
     pub(super) has_spare: bool,
     pub(super) keeps_spare: bool,
-    /// True if a segment was abandoned after an error, so that the next segment replaces its tail.
+    /// True if the writer has abandoned a segment after an error. The records of the next segment then supersede any
+    /// records with the same LSNs at the end of the abandoned one.
     replaces: bool,
     /// True while a write is in progress. If it is still set when the next write starts, the previous write's future
     /// was dropped, and its batch was lost.
@@ -216,8 +217,9 @@ impl<D: Disk> WalWriter<D> {
         outcome
     }
 
-    /// Turns the file at `path` into the open segment. The file has `bytes` bytes of zeros, or old content if it is
-    /// reused. A segment gets its name only after its header is durable.
+    /// Makes the file at `path` the current log segment: writes and syncs its header, and only then renames the file to
+    /// the segment's name. The file must be `bytes` bytes long. It contains zeros, or old content if `is_reused` is
+    /// true.
     async fn name_segment(
         &mut self,
         file: D::File,
