@@ -79,8 +79,9 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
     Ok(Some(BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis }))
 }
 
-/// Checks that the cluster's members can write backups to `to`. If no schedule exists yet, every member must answer.
-/// This rules out members on version 0.1.0, which cannot read a topology that contains a schedule.
+/// Checks that the cluster's members can write backups to `to`. When the first schedule is set, even members that are
+/// down must answer, or the check fails. This ensures that no member runs version 0.1.0, which cannot read a topology
+/// that contains a schedule.
 fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
     // This node checks first, so that only one member initialises a new repository.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;

@@ -185,8 +185,8 @@ fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Resu
     propose(node, topology, TopologyChange::Begin { epoch: topology.epoch, goal }, said, commit)
 }
 
-/// Adds to the JSON response `said` how many failures the cluster would tolerate after `change`. If `commit` is true,
-/// also proposes the change to the members.
+/// Adds a field to the JSON response `said` that tells how many failures the cluster would tolerate after `change`. If
+/// `commit` is true, also proposes the change to the members.
 fn propose(
     node: &Node,
     topology: &Topology,
@@ -203,8 +203,8 @@ fn propose(
 }
 
 /// Checks the effect of a topology change on availability, like [`judge`], but first gives recently started nodes time
-/// to connect. The check compares against current availability, so any change would appear harmless while this node has
-/// not reached the others yet.
+/// to connect. The check fails only if the change makes availability worse. While this node has not reached the others
+/// yet, keys already seem unavailable, so any change would appear harmless.
 fn judge_patiently(node: &Node, topology: &Topology, then: &Topology) -> Result<Availability, Refusal> {
     let began = Instant::now();
     loop {
@@ -226,8 +226,8 @@ fn place_of(topology: &Topology, name: &str) -> Result<usize, Refusal> {
     })
 }
 
-/// True if the peer reports a different data directory than the one that the topology records for it. Such a peer
-/// cannot vote yet.
+/// True if the peer runs on a different data directory than the one that the topology records for it. Such a peer
+/// cannot vote on topology changes yet.
 fn has_other_disk(topology: &Topology, peer: &PeerStatus) -> bool {
     let known = topology.member(peer.node).map_or(0, |member| member.disk);
     peer.is_up && peer.said.is_some_and(|said| said.disk != 0 && said.disk != known)

@@ -1,5 +1,5 @@
-//! `/admin/damage`: shows the data that this node has lost and the replicas that it needs to restore it. Also offers
-//! the command to accept the loss and stop waiting for them.
+//! `/admin/damage`: shows the data that this node has lost, and the replicas from which it must be repaired. Also
+//! offers the command that accepts the loss, so that the node stops waiting for those replicas.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,8 @@ use super::{Admin, Order, Refusal, conflict, silent};
 #[derive(Serialize, Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AcceptOrder {
-    /// The virtual nodes whose data loss is accepted. Defaults to all whose repair is waiting for an unreachable node.
+    /// The virtual nodes whose data loss is accepted. Defaults to all virtual nodes whose repair is waiting for an
+    /// unreachable node.
     vnodes: Option<Vec<u16>>,
 }
 

@@ -30,7 +30,8 @@ pub(super) struct Guard {
     places: Semaphore,
 }
 
-/// The admin command as its handler parsed it, serialized for the audit log. Stored in the request's extensions.
+/// A cell in which a request's handler stores the admin command that it has parsed, as JSON for the audit log. The cell
+/// is passed in the request's extensions.
 #[derive(Clone, Default, Debug)]
 pub(super) struct UnderstoodOrder(pub(super) Arc<OnceLock<String>>);
 

@@ -1,8 +1,8 @@
 //! The health of a node: whether it is ready for requests, whether it is in sync with the other replicas, and a summary
 //! of the cluster.
 //!
-//! A node that lacks data is ready, because it forwards the requests that it cannot answer. To restart nodes one by
-//! one, wait until the others are in sync.
+//! A node counts as ready even if it lacks data, because it forwards the requests that it cannot answer. In a rolling
+//! restart, therefore, wait until the other nodes are in sync before stopping the next one.
 
 use axum::http::StatusCode;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;

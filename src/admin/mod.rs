@@ -269,9 +269,11 @@ impl Admin {
         })
     }
 
-    /// Calls `answer` with the running node, for handlers that block on shards. `answer` runs on a separate thread, so
-    /// that health probes and scrapes are not delayed. First waits for the shards to recover, so that a script can send
-    /// commands right after it creates a cluster or restarts a node.
+    /// Calls `answer` with the running node to build the response, for handlers that block while they wait for shards.
+    /// `answer` runs on a separate thread, so that health probes and metrics scrapes are not delayed.
+    ///
+    /// The call is postponed until the shards have recovered. A script can therefore send commands right after it
+    /// creates a cluster or restarts a node.
     async fn ask_shards<T: IntoResponse>(self, answer: impl FnOnce(&Node) -> T + Send + 'static) -> Response {
         self.lifecycle.recovered().await;
         let answered = tokio::task::spawn_blocking(move || self.ask_node(answer)).await;

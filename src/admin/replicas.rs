@@ -1,7 +1,7 @@
 //! Finds the replicas that this node cannot reach, and the keys that lack a quorum for that reason.
 //!
-//! Unreachable replicas do not make a node unready. Otherwise a rolling start, in which each node waits for the
-//! previous one to be ready, would never get past the first node.
+//! A node counts as ready even if some replicas are unreachable. Otherwise a rolling start, in which each node waits
+//! for the previous one to be ready, would never get past the first node.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ pub(crate) struct MissingReplicas<'a> {
     pub(super) are_awaited: bool,
 }
 
-/// Determines which replicas are currently available for each virtual node, from this node's point of view.
+/// This node's view of which replicas of each virtual node are currently available.
 #[derive(Debug)]
 pub(crate) struct Answering<'a> {
     own: NodeId,

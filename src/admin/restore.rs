@@ -21,7 +21,8 @@ use super::{Admin, Order, Refusal, conflict, refusal, silent};
 use crate::config::keyspaces::is_keyspace_name;
 
 pub(crate) const RESTORE_PATH: &str = "/admin/restore";
-/// The temporary user with which a restore writes to a cluster that requires a login. The last request removes it.
+/// The name of the temporary user as which a restore writes to a cluster that requires a login. The last request of the
+/// restore removes this user.
 pub(crate) const RESTORE_USER: &str = "rondo-restore";
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -35,7 +36,8 @@ pub(super) struct RestoreOrder {
     /// users.
     #[serde(default)]
     replaces: bool,
-    /// True for the last request of a restore, which also settles whether clients need a login.
+    /// True for the last request of a restore. That request removes the restore's temporary user, and disables
+    /// anonymous access if the backup has it disabled.
     #[serde(default)]
     is_last: bool,
 }

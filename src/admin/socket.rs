@@ -68,8 +68,8 @@ impl Drop for AdminSocket {
     }
 }
 
-/// True if a node can start in the data directory `data`. A new directory is assigned its random ID here, as it would
-/// be during startup. A new directory that contains unrelated files is unusable.
+/// True if a node can start in the data directory `data`. A new directory is unusable if it contains unrelated files.
+/// As a side effect, a new directory is assigned its random ID, which startup would otherwise do.
 fn is_fit(data: &Path, keyring: &Keyring) -> bool {
     match read_topology(data, keyring) {
         Ok(Some(_)) => true,

@@ -35,10 +35,11 @@ pub(super) enum UserOrder {
         #[serde(default)]
         yes: bool,
     },
-    /// Advances a CA rotation. If there is one certificate authority, adds a second. If there are two, removes the
-    /// older one, so that the newer one signs from then on.
+    /// Performs the next step of a certificate authority (CA) rotation. If there is one CA, adds a second. If there are
+    /// two, removes the older one, so that the newer one signs certificates from then on.
     RenewCa,
-    /// Adds a second certificate authority alongside the one that signs. Does nothing if there are already two.
+    /// Adds a second certificate authority. The existing one continues to sign certificates. Does nothing if there are
+    /// already two.
     AddCa,
     /// Removes the older of the two certificate authorities. The newer one signs from then on.
     RetireCa,
@@ -88,7 +89,7 @@ fn obey(node: &Node, order: UserOrder) -> Result<Response, Refusal> {
 }
 
 /// True if the command would disable anonymous access but lacks confirmation. Confirmation is required because the
-/// change locks out all programs that have no login.
+/// change locks out all clients that do not log in.
 fn is_unconfirmed(order: &UserOrder, access: &Access) -> bool {
     matches!(order, UserOrder::Remove { name, yes: false } if name == ANONYMOUS) && access.allows_anonymous
 }

@@ -45,7 +45,8 @@ pub(crate) struct KeyspaceOrder {
 }
 
 /// Lists all keyspaces with their effective settings, as JSON. Register keyspaces use strict majority quorums
-/// regardless of their settings. The only exception is `read = one`, which applies to reads by Redis clients.
+/// regardless of their settings. The only exception is the setting `read = one`, which lets a single replica answer the
+/// reads of Redis clients.
 pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);

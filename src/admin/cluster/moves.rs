@@ -12,8 +12,8 @@ use crate::admin::replicas::Answering;
 use crate::admin::{Refusal, conflict};
 use crate::quorums::{can_lose, refused_default};
 
-/// Completes the target `aim` (weights, racks and replica counts) with the rebalancing steps that reach it. The steps
-/// move as little data as possible while still distributing it evenly.
+/// Plans a rebalancing. `aim` gives the desired weights, racks and replica counts, and the result is `aim` with the
+/// steps that lead there. The steps move as little data as possible while still distributing it evenly.
 pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
     let steps = topology.plan(&aim).steps;
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
@@ -70,8 +70,8 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
 /// reachable.
 ///
 /// # Errors
-/// Fails if any step of the change would leave keys without a quorum, or would refuse requests at the default
-/// consistency level that currently succeed.
+/// Fails if any step of the change would make more keys lack a quorum. Also fails if a step would make the cluster
+/// refuse requests that currently succeed at the default consistency level.
 pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -> Result<Availability, Refusal> {
     let answering = Answering::of(status);
     // During and after a move, quorums must also be reached in the next ring.
