@@ -29,7 +29,8 @@ use crate::view::ConflictPolicy;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;
 
-/// The sender, ticket and epoch of a peer's request. The ticket names the operation on the peer.
+/// Identifies a peer's request by its sender, its topology epoch and its `ticket`, the ID of the operation on the
+/// sender.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerRequest {
     pub(crate) peer: PeerShard,
@@ -54,7 +55,7 @@ impl PeerRequest {
     }
 }
 
-/// A peer's fetch in progress.
+/// A read of one local object that is in progress for a coordinator on another node.
 #[derive(Debug)]
 pub(crate) struct ServeFetch {
     question: PeerRequest,
@@ -158,8 +159,8 @@ pub(crate) struct Merge {
     group: ReplicaGroup,
 }
 
-/// Merges an object that a coordinator replicates into the store. The caller may pass the key's stored object along
-/// with it, to save a load.
+/// Merges a write that a coordinator has sent to this replica into the local store. The second element of `object` may
+/// supply the key's stored object, to save a load.
 pub(crate) fn replicate(
     question: PeerRequest,
     key: ObjectKey,
@@ -272,7 +273,8 @@ impl Merge {
         &self.key
     }
 
-    /// Merges the object and appends the result if it differs from the stored one.
+    /// Merges the received object with the stored one (`current`). Appends the result to the log if it differs from the
+    /// stored object.
     pub(crate) fn apply(
         &mut self,
         ticket: Ticket,
@@ -375,7 +377,7 @@ impl Merge {
     }
 }
 
-/// Accounts for a stored object as a hint if this node is not a replica of the group.
+/// Counts a newly stored object as a hint, unless this node is a replica of `group`.
 pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &EncodedObject, cx: &mut Context<'_>) {
     if cx.state.view.is_replica(group) {
         return;

@@ -193,9 +193,9 @@ impl ShardCore {
         &mut self.state
     }
 
-    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. This is at most a millisecond
-    /// after the earliest deadline of any operation. It can be earlier than necessary, but only if the operation that
-    /// set the deadline has since ended.
+    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. That time is at most a millisecond
+    /// after the earliest deadline of any operation. It is too early only if it comes from an operation that has since
+    /// ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
@@ -292,7 +292,8 @@ impl ShardCore {
         self.state.repair.wounds.uncertain()
     }
 
-    /// True if the node may keep its actor ID, the writer's identity in the versions that it creates, after a restart.
+    /// True if the node may reuse its actor ID after a restart. The actor ID identifies this node as the writer in the
+    /// versions that it creates.
     pub fn may_keep_actor(&self) -> bool {
         self.state.clock.may_keep_actor()
     }

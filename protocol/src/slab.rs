@@ -27,9 +27,9 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// Creates an empty slab. If its tickets (handles) are sent to other nodes, `salt` must differ between process
-    /// starts. Peers may still answer requests from before a restart, and those tickets would match new ones if
-    /// generations always started at 0.
+    /// Creates an empty slab. `salt` determines the generation at which slots start. It must differ between process
+    /// starts if the slab's tickets (handles) are sent to other nodes. Otherwise a peer's late answer to a request from
+    /// before a restart could match a new ticket.
     pub fn new(salt: u64) -> Slab<T> {
         // Salts may be close together, for example if they are timestamps. The multiplication spreads them out, so that
         // two process starts use different generations.
@@ -111,7 +111,7 @@ impl<T> Slab<T> {
         self.places.len()
     }
 
-    /// The ticket of the value in a slot.
+    /// Returns the ticket (handle) of the value in the slot at `index`, or `None` if that slot is vacant.
     pub fn ticket_at(&self, index: usize) -> Option<Ticket> {
         let place = self.places.get(index)?;
         place.thing.as_ref()?;

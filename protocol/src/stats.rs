@@ -51,7 +51,7 @@ pub struct Stats {
     pub siblings_warned: u64,
     /// Writes from peers that were refused because a queue was full.
     pub busy: u64,
-    /// Writers that had to wait for another writer of their key.
+    /// Writes that had to wait for another write to the same key.
     pub writers_queued: u64,
     /// Messages from an older epoch that were refused.
     pub epoch_refused: u64,
@@ -66,12 +66,13 @@ pub struct Stats {
     pub read_repairs: u64,
     /// Stale keys that read repair did not fetch, because its limit was reached or the other replica did not answer.
     pub read_repairs_dropped: u64,
-    /// Completed repair pulls of replica groups, indexed by reason (see [`crate::repair::scheduler::Urgency`]).
+    /// Completed repair pulls, each of which repairs one replica group from one other replica. Indexed by the reason
+    /// for the pull (see [`crate::repair::scheduler::Urgency`]).
     pub pulls_done: [u64; 5],
     /// Completed repair pulls that were incremental: they fetched only the changes after a repair cursor.
     pub pulls_by_cursor: u64,
-    /// Objects that a full comparison found although an incremental pull should have delivered them. Anything but 0
-    /// means a bug or undetected corruption.
+    /// Objects that a full Merkle tree comparison found although incremental repair should have delivered them.
+    /// Anything but 0 means a bug or undetected corruption.
     pub cursor_misses: u64,
     /// Keys that scans for repair have listed or read.
     pub repair_scanned_keys: u64,

@@ -12,7 +12,7 @@ numbered! {
     Trouble: u8 {
         /// A shard has terminated, or has not responded for a long time.
         ShardSilent = 1,
-        /// The node has lost data, and cannot restore them because a replica that may have them is unreachable.
+        /// The node has lost data and cannot restore them, because a replica that may have the data is unreachable.
         LossWaits = 2,
         DiskFailing = 3,
         /// Writes to the disk do not complete.
@@ -45,7 +45,8 @@ numbered! {
         DiskSlow = 16,
         /// The operator's certificate for clients has expired.
         CertificateExpired = 20,
-        /// The members disagree on the cluster key, and this node is not in the larger group that shares one key.
+        /// The members disagree on the cluster key, and this node's key differs from the one that the larger group
+        /// shares.
         ClusterKeyApart = 21,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,

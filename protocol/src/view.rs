@@ -188,8 +188,9 @@ impl ClusterView {
         (0..self.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(lacks_quorum)
     }
 
-    /// Returns `replicas` without the members that were declared permanently lost (written off). If no replica remains,
-    /// returns the next node on the preference list instead, although that node does not have the data.
+    /// Returns `replicas` without the members that were declared permanently lost (written off). If all replicas are
+    /// lost, returns the first surviving node of the preference list `nodes` instead, although that node does not have
+    /// the data.
     #[inline]
     fn left_of(&self, nodes: &[NodeId], replicas: ReplicaSet) -> ReplicaSet {
         if self.written_off.is_empty() {
@@ -204,8 +205,8 @@ impl ClusterView {
         if left.is_empty() { replicas } else { left }
     }
 
-    /// True if data placement is the same as in the view `before`, and neither view has a ring change in progress. The
-    /// new view then affects only the requests in progress.
+    /// True if data placement is the same as in the view `before`, and neither view has a ring change in progress.
+    /// Switching to this view then moves no data, and affects only the requests in progress.
     pub fn keeps_as(&self, before: &ClusterView) -> bool {
         let is_still = self.next.is_none() && before.next.is_none();
         let are_same = self.written_off == before.written_off && self.copies().eq(before.copies());
@@ -213,9 +214,11 @@ impl ClusterView {
     }
 
     /// True if a ring change can complete, so that the next ring replaces the current one. `is_complete` tells whether
-    /// a node has received all its data. That must hold for every new replica, and for a majority of each changed
-    /// replica group in the next ring. Every majority in the next ring then includes a replica that has all
-    /// acknowledged writes.
+    /// a node has received all its data.
+    ///
+    /// Each replica group whose replicas change must meet two conditions. All its new replicas are complete, and a
+    /// majority of its replicas in the next ring is complete. Every majority in the next ring then includes a replica
+    /// that has all acknowledged writes.
     pub fn may_replace_ring(&self, is_complete: impl Fn(NodeId) -> bool) -> bool {
         let vnodes = 0..self.ring.bits().count();
         let groups = vnodes

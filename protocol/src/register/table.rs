@@ -1,4 +1,5 @@
-//! The coordinator's state for registers between requests: the queue of each key, and the records that it wrote last.
+//! The coordinator's state for registers between requests: a queue of waiting changes for each key, and a cache of the
+//! most recently written records.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,19 +19,19 @@ pub(crate) struct Registers {
     /// The queue of waiting changes for each key that has an active change.
     lines: BTreeMap<Token, VecDeque<Ticket>>,
     leads: Leads,
-    /// The votes that this shard, as a replica, has cast on Paxos requests that it coordinates itself. Each has the
+    /// The answers that this shard, as a replica, has given to its own Paxos requests. Each is stored with the
     /// request's ID and epoch. They are queued until the end of the current event.
     pub(crate) votes: Vec<(Ticket, u64, Vote)>,
     /// The keys whose active request has ended, so that the next queued request can start.
     pub(crate) free: Vec<ObjectKey>,
-    /// The keys whose records repair could not merge, each with the ticket (ID) of the repair operation to notify. They
-    /// need a new Paxos round.
+    /// The registers that need a new Paxos round, because a record from another replica could not be merged. If a
+    /// repair operation fetched that record, the key is paired with the operation's ID, so that it can be notified.
     pub(crate) unsettled: Vec<(Option<Ticket>, ObjectKey)>,
 }
 
 impl Registers {
-    /// Queues the change of `ticket` for its key. Returns `Some(true)` if it can start immediately, `Some(false)` if it
-    /// must wait, and `None` if the queue is full.
+    /// Queues the change request with the ID `ticket` behind the other changes of `key`. Returns `Some(true)` if the
+    /// request can start immediately, `Some(false)` if it must wait, and `None` if the queue is full.
     pub(crate) fn enter(&mut self, key: &ObjectKey, ticket: Ticket) -> Option<bool> {
         let Some(line) = self.lines.get_mut(&key.token()) else {
             self.lines.insert(key.token(), VecDeque::new());
@@ -58,13 +59,14 @@ impl Registers {
         next
     }
 
-    /// Caches `record`, which a majority has accepted under this shard's last ballot, so that the next change can skip
-    /// the prepare phase.
+    /// Caches `record`, so that the next change of `key` can skip the Paxos prepare phase. A majority must have
+    /// accepted the record under this shard's last ballot.
     pub(crate) fn lead(&mut self, key: &ObjectKey, record: &RegisterRecord, older: OlderOutcomes) {
         self.leads.put(key, record, older);
     }
 
-    /// True if a record of `key` is cached.
+    /// True if this shard has cached the record that it last wrote to `key`, so that the next change can skip the Paxos
+    /// prepare phase.
     pub(crate) fn has_lead(&self, key: &ObjectKey) -> bool {
         self.leads.places.get(place(key)).and_then(Option::as_ref).is_some_and(|lead| lead.key == *key)
     }

@@ -18,7 +18,7 @@ use crate::object::KeyedObject;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Lsn;
 
-/// A scan in progress of the objects written after log record `since`.
+/// A store scan in progress for incremental repair. It finds the objects written after log record `since`.
 #[derive(Debug)]
 pub(crate) struct ChangeScan {
     pub(super) since: Lsn,
@@ -73,8 +73,8 @@ impl ChangeScan {
         matches!(self.stage, ChangeStage::Reading { .. })
     }
 
-    /// Processes a scanned object whose hash is `mark`. Returns false if the result is full, so the scan ends before
-    /// this object. `take_room` reserves memory for the object.
+    /// Adds a scanned object, whose hash is `mark`, to the scan's result if it belongs there. Returns false if the
+    /// result is full; the scan then ends before this object. `take_room` reserves memory for the object.
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
         let goes_on = match &mut self.stage {

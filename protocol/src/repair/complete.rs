@@ -28,8 +28,8 @@ impl Incomplete {
 }
 
 impl RepairState {
-    /// Recomputes, after a topology change, which replica groups this shard must still pull before a new ring can take
-    /// over. Pulls from earlier epochs do not count.
+    /// Recomputes which replica groups this shard must still fetch from other replicas before a ring change can
+    /// complete. Called after a topology change, because data fetched in earlier epochs do not count.
     pub(super) fn begin_to_complete(&mut self, view: &ClusterView) {
         self.incomplete = Incomplete::default();
         if view.next.is_some() {
@@ -38,8 +38,8 @@ impl RepairState {
         }
     }
 
-    /// Recomputes which replica groups of `vnode` this shard must still pull before a new ring can take over. Called
-    /// after a pull or a loss of data.
+    /// Recomputes which replica groups of `vnode` this shard must still fetch from other replicas before a ring change
+    /// can complete. Called after a repair or a loss of data.
     pub(super) fn look_whether_complete(&mut self, view: &ClusterView, vnode: VNode) {
         if view.next.is_none() {
             return;

@@ -26,7 +26,7 @@ pub(crate) struct DigestSums {
     /// How far the digests have been computed: the first position that no step has processed yet. Positions are node
     /// indexes at the deepest possible level of the Merkle tree.
     covered: u64,
-    /// The leaves that the current step reads from the store, in token order.
+    /// The Merkle tree leaves whose hashes are being recomputed from the store in the current step, in token order.
     readings: VecDeque<Reading>,
     has_read_page: bool,
 }
@@ -41,7 +41,8 @@ impl DigestSums {
         self.group
     }
 
-    /// True if no further step is needed.
+    /// True if the digest computation has reached the end of the requested Merkle tree nodes, so it needs no further
+    /// step.
     pub(super) fn is_covered(&self) -> bool {
         self.parts.last().is_none_or(|part| part.span().1 <= self.covered)
     }

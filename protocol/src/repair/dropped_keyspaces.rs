@@ -25,7 +25,7 @@ use crate::view::ClusterView;
 #[derive(Debug, Default)]
 pub(crate) struct DroppedKeyspaces {
     owed: BTreeSet<Bytes>,
-    /// The keyspace whose keys are being removed.
+    /// The dropped keyspace whose keys are being removed.
     begun: Option<Bytes>,
 }
 
@@ -53,14 +53,15 @@ impl DroppedKeyspaces {
         self.owed.is_empty() && self.begun.is_none()
     }
 
-    /// Marks the current keyspace as done: all its keys were scanned, and their removals are durable.
+    /// Marks the dropped keyspace that is being removed as done: all its keys were scanned, and their removals are
+    /// durable.
     pub(super) fn surveyed(&mut self) {
         self.begun = None;
     }
 }
 
-/// Starts removing the next dropped keyspace, if any. Waits for a bulk fill in progress, which may contain keys of that
-/// keyspace.
+/// Starts removing the keys of the next dropped keyspace, if any. Does nothing while another keyspace is being removed.
+/// Also does nothing during a bulk import, which may contain keys of the dropped keyspace.
 pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let dropped = &mut repair.dropped_keyspaces;
@@ -70,8 +71,9 @@ pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Requests the next page of the dropped keyspace's keys from the store, or pauses while the memtable is full. It does
-/// not pause if the disk is full, because only removing the keys frees the disk space needed to flush the memtable.
+/// Requests the next page of a dropped keyspace's keys from the store, so that they can be removed. Pauses instead
+/// while the memtable is full. If the disk is full too, there is no pause: flushing the memtable needs disk space, and
+/// only removing the keys frees that space.
 pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
         return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);
@@ -80,7 +82,7 @@ pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InF
     cx.scan_keyspace(ticket, ranges, keyspace);
 }
 
-/// Removes the key if its keyspace does not exist.
+/// Handles a key found by the scan for dropped keyspaces. Removes the key, unless it belongs to an existing keyspace.
 pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
     if cx.state.view.keyspace(key.keyspace()).is_some() {
         return;
@@ -94,7 +96,8 @@ pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
     }
 }
 
-/// Returns a placeholder replica group for `vnode`, which is never compared with another replica.
+/// Returns a placeholder replica group in `vnode`, for the keys of dropped keyspaces. Repair never compares this group
+/// with another replica.
 fn nowhere(vnode: VNode) -> ReplicaGroup {
     ReplicaGroup { vnode, copies: Copies::default() }
 }

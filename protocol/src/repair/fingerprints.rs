@@ -149,8 +149,8 @@ impl Fingerprints {
         }
     }
 
-    /// Resizes the group's tree for an estimated number of `objects`, as far as memory allows. Returns true if the
-    /// leaves were replaced, which invalidates all their fingerprints.
+    /// Resizes the replica group's Merkle tree for an estimated number of `objects`, as far as memory allows. Returns
+    /// true if the tree got new leaves, whose fingerprints are all still to be computed.
     pub(super) fn fit(&mut self, group: ReplicaGroup, objects: u64, now: Instant) -> bool {
         let tree = self.tree_or_new(group);
         tree.used_at = now;

@@ -29,12 +29,13 @@ use crate::wire::reply::Refusal;
 #[derive(Debug, Default)]
 struct Held {
     bytes: u64,
-    /// The sequence number of the group's latest hint.
+    /// The sequence number of the latest hint stored for this replica group.
     last: u64,
     /// For each replica, the sequence number up to which it has pulled the hints.
     handed: BTreeMap<NodeId, u64>,
     is_going: bool,
-    /// True if this node used to be a replica of the group, so the store may still have all the group's keys.
+    /// True if this node used to be a replica of the keys that these hints belong to. The store may then still have the
+    /// whole replica group.
     is_former_copy: bool,
 }
 
@@ -60,10 +61,11 @@ pub(crate) struct Hints {
     bytes: u64,
     bytes_max: u64,
     offer_at: Instant,
-    /// The time at which to drop the data of former vnodes: those that this node no longer replicates and has fully
-    /// handed off. They are dropped together.
+    /// The time at which to drop the data of vnodes that this node has stopped replicating and has fully handed off.
+    /// All such vnodes are dropped in one operation.
     drop_at: Option<Instant>,
-    /// The state of the startup scan that counts the stored hints. Their number is unknown until it is done.
+    /// The progress of the startup scan that counts the stored hints. The number of hints is unknown until that scan
+    /// ends.
     count: Count,
 }
 
@@ -187,7 +189,7 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     held.into_iter().for_each(|group| let_go(group, operations, cx));
 }
 
-/// Removes the hints of a group if every replica has them.
+/// Starts removing the hints stored for `group`, if every replica of the group has received them.
 fn let_go(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let Some(held) = state.repair.hints.held.get_mut(&group) else { return };
@@ -261,8 +263,8 @@ pub(crate) fn handed_over(
     let_go(group, operations, cx);
 }
 
-/// Removes a hint that every replica has pulled. Returns false if a new hint has arrived or the disk accepts no writes;
-/// the caller then stops removing the group's hints.
+/// Removes the hint stored under `key`, which every replica has received. Returns false if a new hint has arrived for
+/// `group` or the disk accepts no writes. The caller then stops removing the group's hints.
 pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
     let can_write = cx.state.durability.check_append(true).is_ok();
     let Some(held) = cx.state.repair.hints.held.get_mut(&group) else { return false };
@@ -327,8 +329,8 @@ pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
     }
 }
 
-/// Returns the token ranges that may contain hints. These are the shard's vnodes in which this node is not a replica
-/// for at least one replication factor.
+/// Returns the token ranges that may contain hints. They cover those vnodes of this shard in which some keyspace's
+/// replication factor leaves this node outside the replicas.
 pub(super) fn places(view: &ClusterView, own: ShardIndex, shards: NonZeroU16) -> VecDeque<TokenRange> {
     let is_kept = |vnode: &VNode| view.copies().all(|copies| view.is_replica(ReplicaGroup { vnode: *vnode, copies }));
     let others = own_vnodes(view, own, shards).filter(|vnode| !is_kept(vnode));

@@ -46,8 +46,8 @@ struct Batch {
     chunks: Vec<RecordChunk>,
     bytes: usize,
     vnodes: BTreeSet<VNode>,
-    /// The vnode whose large bulk import has claimed the batch being collected. Large imports for other vnodes must
-    /// wait for a later batch.
+    /// The vnode of the one large bulk import that may add to this batch. Large imports for other vnodes must wait for
+    /// a later batch.
     large: Option<VNode>,
     /// The repair pulls that added to this bulk import batch. Each runs again once the batch is in the store.
     tasks: Vec<PullTask>,
@@ -63,7 +63,7 @@ struct BulkWrite {
     tasks: Vec<PullTask>,
     /// True if this bulk write drops the vnodes' data, false if it imports data into them.
     is_drop: bool,
-    /// True if the ring has changed since the write began.
+    /// True if the ring has changed since this bulk write began.
     is_outdated: bool,
 }
 
@@ -121,9 +121,9 @@ impl Ingest {
         self.under_way.is_some()
     }
 
-    /// True if repair pulls must wait until the store has finished dropping vnodes. This applies if the ring has
-    /// changed during the drop, so that this node may replicate those vnodes again. A pull would otherwise skip objects
-    /// that are still present but about to be dropped.
+    /// True if repair must wait until the store has finished dropping the data of vnodes that moved away. That is the
+    /// case if the ring has changed during the drop, because this node may replicate those vnodes again. Repair would
+    /// otherwise skip objects that are still present but about to be dropped.
     pub(super) fn delays_pulls(&self) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
     }
@@ -162,8 +162,8 @@ pub(super) fn proceed(cx: &mut Context<'_>) {
     (ingest.leaves_at, ingest.under_way) = (None, Some(BulkWrite { later, vnodes, tasks, ..BulkWrite::default() }));
 }
 
-/// Partitions chunks into a few lists, each sorted by token and free of overlaps. Chunks overlap if a virtual node has
-/// several replica groups, or a pull was repeated.
+/// Partitions the chunks of imported records into a few lists. Within each list, the chunks are sorted by token and do
+/// not overlap. The input can overlap if a virtual node has several replica groups, or if a range was fetched twice.
 fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
     chunks.sort_by_key(|chunk| chunk.tokens.first);
     let mut lists: Vec<Vec<RecordChunk>> = Vec::new();

@@ -18,11 +18,11 @@ pub struct SourceState {
     pub is_whole: bool,
     /// The sequence number of the latest hint that the source had stored.
     pub hints: HintMark,
-    /// The position in the source replica's log from which the requester's next repair may continue. It becomes valid
-    /// once the requester has merged everything that the source had when it started reading.
+    /// The position in the answering replica's log from which the requester's next repair may continue. The requester
+    /// may use it only after merging everything that the answering replica had when it started reading.
     ///
-    /// A source provides a cursor only if it is a replica in the current ring and has lost no data. The field is sent
-    /// only on links of protocol version 4, at the end of the message.
+    /// Only a replica in the current ring that has lost no data provides a cursor. The field is sent only on links of
+    /// protocol version 4, at the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -42,8 +42,8 @@ pub struct RepairCursor {
 
 fields!(RepairCursor: run, lineage, upto);
 
-/// A request for incremental repair. It asks another replica for the objects in a token range that it wrote after the
-/// log position `cursor`, except those that the requester already has.
+/// A request for incremental repair. It asks for the objects in a token range that the receiver has written after
+/// position `cursor` of its log. Objects that the requester already has are left out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeAsk {
     pub cursor: RepairCursor,

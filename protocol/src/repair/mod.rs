@@ -82,12 +82,12 @@ pub(crate) struct RepairState {
     /// The results of merges that repair pulls have requested, each with the pull's ticket (ID). Queued until the end
     /// of the current event.
     pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
-    /// The operations that were in progress at the last topology change. They may still carry old versions of deleted
-    /// objects, so the next round of tombstone expiry waits for them.
+    /// The IDs of the operations that were in progress at the last topology change. These operations may still carry
+    /// old versions of deleted objects, so the next round of tombstone expiry waits for them to end.
     pub(crate) begun_before: Vec<Ticket>,
     /// The stale replicas that reads and writes have detected during the current event.
     pub(crate) findings: Vec<Finding>,
-    /// Number of pulls in progress.
+    /// The number of repair pulls (fetches of missing objects from another replica) in progress.
     pub(crate) pulls: usize,
     /// The store scans that this shard is running for its peers' repair requests.
     pub(crate) surveys: Vec<PeerSurvey>,
@@ -130,9 +130,10 @@ impl RepairState {
         repair
     }
 
-    /// Suspends this replica's Paxos voting on the registers of `vnode` after a data loss, because it may have
-    /// forgotten its promises. Proposers rely on a promise for at most [`REGISTER_TRY_MAX`]. A repair that starts after
-    /// that delay therefore fetches every value that was agreed with a forgotten promise.
+    /// Suspends this replica's Paxos voting on the registers of `vnode` after a data loss, because the replica may have
+    /// forgotten its promises. Voting resumes after a repair that starts at least [`REGISTER_TRY_MAX`] from now.
+    /// Proposers rely on a promise for at most that long, so such a repair fetches every value that was agreed with a
+    /// forgotten promise.
     fn mute(&mut self, vnode: VNode, now: Instant) {
         self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
     }
@@ -173,7 +174,8 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::offer(operations, cx);
 }
 
-/// Passes the current event's merge results to their pulls, and starts the read repairs that the event has queued.
+/// Runs the repair work queued during the current event. It passes the results of merges to the repair pulls that
+/// requested them, and starts the queued read repairs.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     if !cx.state.repair.merged.is_empty() {
@@ -239,9 +241,9 @@ pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns:
 }
 
 impl RepairState {
-    /// Invalidates the repair cursors that other replicas hold for some vnodes after a view change. This affects vnodes
-    /// that may now gain objects without a log record, because a cursor would miss such objects. They come from a bulk
-    /// import, or from a keyspace whose replication factor has changed.
+    /// After a view change, invalidates the repair cursors (positions in this shard's log) that other replicas hold for
+    /// some vnodes. It does so for each vnode that may gain objects without a log record, because a cursor would miss
+    /// those objects. A bulk import adds objects in that way, and so does a change of a keyspace's replication factor.
     fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
         let regrouped = view.regrouped(before);
         let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);

@@ -72,7 +72,8 @@ pub(crate) struct Pull {
     task: PullTask,
     source: PeerShard,
     epoch: u64,
-    /// The pull's deadline. It needs one because a source may never run out of objects to send.
+    /// The deadline of this repair pull. Without it the pull might never end, because the other replica may always have
+    /// more objects to send.
     end: Instant,
     /// The state that the source replica reported in its first answer to this repair pull.
     source_state: Option<SourceState>,
@@ -85,8 +86,9 @@ pub(crate) struct Pull {
     /// One flag for each object in the source replica's latest answer. It is true if incremental repair should already
     /// have delivered that object.
     covered: Vec<bool>,
-    /// A position in the local log. The next repair pull tells its source which local objects were written after it, so
-    /// that the source can skip them. It is saved as [`PullPosition::own`](super::scheduler::PullPosition::own).
+    /// The position in the local log after which writes count as recent for the next repair pull. That pull sends the
+    /// hashes of the recently written local objects, so that the other replica can skip them. The position is saved as
+    /// [`PullPosition::own`](super::scheduler::PullPosition::own).
     own: Lsn,
     /// The Merkle tree nodes that are still to be compared.
     parts: Vec<TreeNode>,
@@ -102,7 +104,8 @@ pub(crate) struct Pull {
     /// The total size in bytes of the raw records that this pull has received for bulk import.
     record_bytes: usize,
     has_filled: bool,
-    /// The Merkle tree node whose objects have arrived only in part, and the hashes of the objects received.
+    /// The Merkle tree node whose objects this repair pull has received only in part, with the hashes of the objects
+    /// received so far.
     begun: Option<(TreeNode, BTreeSet<u64>)>,
     stage: PullStage,
     has_objects: bool,
@@ -130,8 +133,8 @@ enum PullStage {
         fills: bool,
     },
     FetchingRecords,
-    /// The repair pull is deleting stale local objects: other replicas have deleted and purged them, but a data loss
-    /// has brought them back here. The fetched `objects` are merged afterwards.
+    /// The repair pull is deleting local objects that have reappeared after a data loss, although the other replicas
+    /// have deleted and purged them. `objects` holds the fetched objects, which are merged afterwards.
     Doubting {
         objects: Vec<KeyedObject>,
     },
@@ -142,7 +145,7 @@ enum PullStage {
     Settling,
 }
 
-/// Begins a pull, or postpones it if the source is unreachable.
+/// Starts a repair pull, or postpones it if the replica to pull from is unreachable.
 pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(source) = cx.state.reach.owner(task.source, task.group.vnode) else {
         let was_asked = cx.state.repair.rounds.put_off(task);
@@ -255,8 +258,9 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
 }
 
-/// Handles a pull's timer: continues the pull after a pause, or fails it after a timeout. If the source has not
-/// answered, other pulls from that source are delayed, so that other sources are tried first.
+/// Handles the timer of a repair pull. A paused pull continues; any other pull has timed out and fails. If it was
+/// waiting for an answer from the other replica, all pulls from that replica are delayed, so that other replicas are
+/// tried first.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
@@ -278,7 +282,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     fail(ticket, operations, cx);
 }
 
-/// Fails a pull whose source has refused a request.
+/// Fails a repair pull because the replica being pulled from has refused one of its requests.
 pub(crate) fn refused(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if pull_from(from, ticket, operations).is_some() {
         fail(ticket, operations, cx);
@@ -294,8 +298,8 @@ pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InF
     }
 }
 
-/// Returns the pull of `ticket` if `from` is its source. The check keeps unsolicited answers from affecting pulls or
-/// other operations.
+/// Returns the repair pull with the ID `ticket`, if it is pulling from the peer `from`. Checking the peer keeps
+/// unsolicited answers from affecting pulls or other operations.
 fn pull_from(from: PeerShard, ticket: Ticket, operations: &mut InFlight) -> Option<&mut Pull> {
     match operations.get_mut(ticket) {
         Some(Operation::Pull(pull)) if pull.source == from => Some(pull),
@@ -323,7 +327,8 @@ impl Pull {
         self.source
     }
 
-    /// The timeout for the source's answer. It doubles with each consecutive failure.
+    /// How long this repair pull waits for an answer from the other replica. The timeout doubles with each consecutive
+    /// failure.
     fn patience(&self) -> Duration {
         PULL_ANSWER_MIN * (1 << self.task.patience)
     }

@@ -39,8 +39,9 @@ impl RepairRateLimiter {
         self.most.get()
     }
 
-    /// Returns the size in bytes of one page of records in a bulk import. It depends on the rate limit, so that the
-    /// pauses for many pages together stay below the timeout of a repair pull.
+    /// Returns the size in bytes of one page of records in a bulk import. A lower rate limit gives smaller pages. Each
+    /// page causes a rate limiter pause, and the pauses for many pages must together stay below the timeout of a repair
+    /// pull.
     pub(super) fn page_bytes(&self) -> usize {
         (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
     }

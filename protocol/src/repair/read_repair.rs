@@ -39,8 +39,9 @@ impl Repairs {
         self.early = self.early.max(Some(epoch));
     }
 
-    /// Returns true if a report of a stale key arrived too early, from a topology epoch that this node had not reached.
-    /// Called when `epoch` begins, and clears the reports up to that epoch.
+    /// Returns true if a peer has reported a stale key too early: in a topology epoch that this node had not reached,
+    /// for a key that it did not replicate yet. Called when this node enters `epoch`. Reports from epochs up to `epoch`
+    /// are then forgotten.
     pub(super) fn take_early(&mut self, epoch: u64) -> bool {
         let had_some = self.early.is_some();
         self.early = self.early.filter(|early| epoch < *early);

@@ -27,9 +27,9 @@ mod pair;
 #[cfg(test)]
 mod tests;
 
-/// The earliest possible due time, which puts a repair pull at the front of the queue. It is used for the comparison
-/// that follows a bulk import, so that the replica group can serve requests before further imports run. The
-/// comparison's rate limiter pauses then also overlap with those imports.
+/// The earliest possible due time, which puts a repair pull at the front of the queue. The comparison that follows a
+/// bulk import gets this time, so that its replica group can serve requests without waiting for the imports of other
+/// groups. Those imports can also run while the rate limiter pauses the comparison.
 const FRONT_OF_QUEUE: Instant = Instant(0);
 
 /// The reason for a pull, which is also its priority. The most urgent comes first.
@@ -49,7 +49,7 @@ impl Urgency {
     const ALL: [Urgency; 5] = [Urgency::Wounded, Urgency::Returned, Urgency::Hints, Urgency::Asked, Urgency::Round];
 }
 
-/// A scheduled pull of one replica group from one source.
+/// A scheduled repair pull, which fetches the missing objects of one replica group from one other replica (the source).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PullTask {
     pub(crate) group: ReplicaGroup,
@@ -63,13 +63,13 @@ pub(crate) struct PullTask {
     /// The log positions at which the previous repair pull from this source replica ended. `None` if the source
     /// provided no cursor for incremental repair.
     pub(crate) position: Option<PullPosition>,
-    /// True if an operator has requested a full comparison, which runs even if there is a cursor.
+    /// True if an operator has requested a full Merkle tree comparison. It runs even if incremental repair is possible.
     pub(crate) is_asked: bool,
 }
 
-/// An entry in the repair queue. It stands either for a pull of a replica group from one source replica, or for a pull
-/// of the hints that a node holds. A (group, source) pair is identified by its index. The enum's ordering breaks ties
-/// between entries of equal urgency and time.
+/// An item in the repair queue. It is either the repair of a replica group from one other replica, or a fetch of the
+/// hints that a node holds. A repair is identified by the index of its (replica group, source replica) pair. Items of
+/// equal urgency and due time run in the order of this enum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Duty {
     Pair(u32),
@@ -82,8 +82,8 @@ pub(crate) struct RepairScheduler {
     /// The (replica group, source) pairs, sorted by group.
     pairs: Vec<Pair>,
     queue: BTreeSet<(Urgency, Instant, Duty)>,
-    /// The nodes whose hints this replica has pulled in this epoch. They may still hold the hints for other replicas,
-    /// so they are asked again if this replica loses data.
+    /// The nodes from which this replica has fetched hints in this epoch, by replica group. These nodes may still keep
+    /// the hints for other replicas, so this replica asks them again if it loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
     /// The nodes from which this replica must pull hints a second time, because it has lost data. Those nodes consider
     /// the hints delivered and do not offer them again. This replica must therefore retry a failed pull itself.
@@ -99,9 +99,11 @@ pub(crate) struct RepairScheduler {
 }
 
 impl RepairScheduler {
-    /// Rebuilds the list of (replica group, source replica) pairs, at startup or for a new cluster view, and queues a
-    /// repair pull for each pair. A pair gets the lowest urgency if it is already up to date and its replicas do not
-    /// change. All other pairs must be pulled before a ring change can complete.
+    /// Rebuilds the list of (replica group, source replica) pairs, and queues a repair pull for each pair. Called at
+    /// startup and for a new cluster view.
+    ///
+    /// A pair gets the lowest urgency if it is already up to date and the group's replicas stay the same. All other
+    /// pairs must be pulled before a ring change can complete.
     pub(super) fn adopt(&mut self, view: &ClusterView, own: ShardIndex, shards: NonZeroU16, now: Instant) {
         let mute = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?)));
         let mute: Vec<(VNode, Instant)> = mute.collect();
@@ -166,9 +168,9 @@ impl RepairScheduler {
         None
     }
 
-    /// True if the pull of the (replica group, source) pair at index `place` must wait for a running pull of the same
-    /// group. Waiting keeps two sources from sending the same objects. There is no waiting for a pull from another
-    /// source that is being retried after a failure.
+    /// True if the repair pull of the (replica group, source replica) pair at index `place` must wait, because another
+    /// pull of the same group is running. Waiting keeps two sources from sending the same objects. As an exception, a
+    /// running pull from a different source causes no wait if it is a retry after a failure.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
         let first = self.pairs.partition_point(|pair| pair.group < group);
@@ -220,7 +222,8 @@ impl RepairScheduler {
         queued.map(|(_, at, _)| at).chain(round).chain(self.next_cursor_round()).min()
     }
 
-    /// Records the end of a pull. A failed one is queued again if it is still needed.
+    /// Records the end of a repair pull; `is_pulled` is true if it succeeded. A failed pull is queued again if it is
+    /// still needed.
     pub(super) fn ended(&mut self, task: PullTask, is_pulled: bool, now: Instant) {
         let Some(place) = self.place(task.group, task.source) else {
             return self.hints_ended(task, is_pulled, now);
@@ -265,8 +268,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Records whether the source replica of a finished repair pull was intact (`is_whole`), meaning that it was not
-    /// missing any lost data. The pull is repeated until it has succeeded once with an intact source.
+    /// Records whether the source replica of a finished repair pull was intact (`is_whole`), meaning that it had no
+    /// unrepaired data loss. The pull is repeated until it has succeeded once while that source was intact.
     pub(super) fn came(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         let Some(place) = self.place(task.group, task.source) else { return };
         self.pairs[place].is_heard_whole |= is_whole;
@@ -284,15 +287,15 @@ impl RepairScheduler {
         }
     }
 
-    /// True if every replica group has been repaired from each of its other replicas, at a time when that replica was
-    /// not missing lost data. Only repairs since the last round of tombstone expiry and the last change of replicas
-    /// count.
+    /// True if every replica group has been repaired from each of its other replicas while that replica was intact (had
+    /// no unrepaired data loss). A repair counts only if it ran after both the last round of tombstone expiry and the
+    /// last change of replicas.
     pub(crate) fn has_heard_all(&self) -> bool {
         self.pairs.iter().all(|pair| pair.is_heard_whole)
     }
 
-    /// Queues the pull again after a short pause, because its source was wounded (had lost data that it has not
-    /// restored yet).
+    /// Queues a repair pull to run again after a short pause, because the replica that it pulled from had an unrepaired
+    /// data loss.
     pub(super) fn pull_again(&mut self, task: PullTask, now: Instant) {
         if let Some(place) = self.place(task.group, task.source) {
             self.change(place, |pair| pair.is_pulled = false);
@@ -300,8 +303,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Returns the replicas from which `group` was repaired at a time when they were not missing lost data. Only
-    /// repairs since the last round of tombstone expiry and the last change of replicas count.
+    /// Returns the replicas from which `group` was repaired while they were intact (had no unrepaired data loss). A
+    /// repair counts only if it ran after both the last round of tombstone expiry and the last change of replicas.
     pub(super) fn heard_whole(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> {
         let first = self.pairs.partition_point(|pair| pair.group < group);
         let of_group = self.pairs[first..].iter().take_while(move |pair| pair.group == group);
@@ -313,8 +316,9 @@ impl RepairScheduler {
         self.pairs.chunk_by(|one, other| one.group == other.group).map(|pairs| pairs[0].group)
     }
 
-    /// Handles the end of a repair pull's bulk import. `is_whole` is false if part of the import failed. The replica
-    /// group is then pulled again, because an import copies data without comparing the replicas.
+    /// Handles the end of a repair pull's bulk import. `is_whole` is false if part of the import failed, which fails
+    /// the pull. After a successful import the replica group is pulled again, because an import copies data without
+    /// comparing the replicas.
     pub(super) fn filled(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         if !is_whole {
             return self.ended(task, false, now);
@@ -325,7 +329,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Postpones a pull until its source is reachable. Returns true if an operator had requested the pull.
+    /// Postpones a repair pull until the replica to pull from is reachable. Returns true if an operator had requested
+    /// the pull.
     pub(super) fn put_off(&mut self, task: PullTask) -> bool {
         let Some(place) = self.place(task.group, task.source) else { return false };
         self.change(place, |pair| {
@@ -334,7 +339,7 @@ impl RepairScheduler {
         })
     }
 
-    /// Delays the queued pulls from a source that does not answer.
+    /// Delays the queued repair pulls from the node `source` until the time `until`, because that node does not answer.
     pub(super) fn spare(&mut self, source: NodeId, until: Instant) {
         for (place, pair) in (0..).zip(&mut self.pairs) {
             if pair.source == source
@@ -424,7 +429,7 @@ impl RepairScheduler {
         !places.is_empty()
     }
 
-    /// Stops waiting for certain replicas to restore the lost data of `vnode`: those for which `is_gone` returns true.
+    /// Gives up on repairing the lost data of `vnode` from the replicas for which `is_gone` returns true.
     pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
@@ -449,7 +454,8 @@ impl RepairScheduler {
         0 < self.tally.mute
     }
 
-    /// True if this replica votes on the registers of this vnode.
+    /// True if this replica takes part in Paxos for the registers of `vnode`. Its voting is suspended after a data
+    /// loss.
     pub(super) fn votes(&self, vnode: VNode) -> bool {
         !self.is_mute() || self.pairs[self.places_of(vnode)].iter().all(|pair| pair.mute_until.is_none())
     }
@@ -490,8 +496,8 @@ impl RepairScheduler {
         outcome
     }
 
-    /// Queues a pull of the (replica group, source) pair at index `place`. If one is already queued, it moves forward
-    /// if this request is more urgent or earlier.
+    /// Queues a repair pull of the (replica group, source replica) pair at index `place`. If the pair already has a
+    /// queued pull, that pull moves forward when `urgency` is more urgent, or equally urgent with an earlier `at`.
     fn want(&mut self, place: usize, urgency: Urgency, at: Instant) {
         self.change(place, |pair| pair.is_put_off = false);
         let pair = &mut self.pairs[place];

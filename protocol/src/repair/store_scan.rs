@@ -45,7 +45,7 @@ const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ScanRequester {
-    /// A repair pull that this shard runs.
+    /// The scan was requested by one of this shard's own repair pulls, identified by its operation ID.
     Pull(Ticket),
     Peer(PeerRequest),
     /// The scan serves this shard's own housekeeping: counting or removing hints, or removing dropped keyspaces.
@@ -62,8 +62,8 @@ pub(crate) struct PeerSurvey {
     bytes: usize,
 }
 
-/// The purpose of a store scan. The Merkle tree nodes (`parts`) of a task belong to one replica group, and are sorted
-/// and disjoint.
+/// The purpose of a store scan. Where a variant lists Merkle tree nodes (`parts`), these belong to one replica group,
+/// and are sorted and disjoint.
 #[derive(Debug)]
 pub(crate) enum Task {
     /// Computes the digests of Merkle tree nodes.
@@ -86,7 +86,8 @@ pub(crate) enum Task {
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
     /// Reads raw stored records for a peer that is filling an empty range in bulk.
     Export(RecordExport),
-    /// Reads nothing, and reports to the requester that its cursor is invalid.
+    /// Reads nothing. Tells the replica that requested an incremental repair that its cursor (a position in this
+    /// shard's log) is invalid.
     RefuseCursor,
     /// Removes the stored hints that all replicas have already received.
     Forget,
@@ -349,7 +350,7 @@ impl StoreScan {
         self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
     }
 
-    /// Sets `rest` to the token ranges that the task reads next.
+    /// Sets `rest` to the token ranges that this scan must read next. They depend on the scan's purpose (`task`).
     fn plan(&mut self, cx: &mut Context<'_>) {
         let (vnode, bits) = (self.group.vnode, cx.state.view.ring.bits());
         self.rest = match &mut self.task {
@@ -394,7 +395,8 @@ impl StoreScan {
         }
     }
 
-    /// Removes the tokens of a page that ends at `upto` from `rest`, the ranges still to be read.
+    /// Removes the tokens up to `upto`, the end of the page just read, from the ranges that are still to be read
+    /// (`rest`).
     fn skip_read(&mut self, upto: Option<Token>) {
         let Some(upto) = upto else {
             self.rest.drain(..self.rest.len().min(SCAN_RANGES_MAX));
@@ -408,7 +410,8 @@ impl StoreScan {
         }
     }
 
-    /// Processes one scanned object for the task. Returns false if the scan must stop at this object.
+    /// Processes one scanned object according to the scan's purpose (`task`), for example by adding it to a digest or
+    /// to an answer. Returns false if the scan must stop at this object.
     fn note(&mut self, found: ScannedObject, bits: VNodeBits, cx: &mut Context<'_>) -> bool {
         let gives_nothing =
             matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::WoundedGivesNothing);

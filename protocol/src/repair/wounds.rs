@@ -113,15 +113,16 @@ impl Wounds {
         }
     }
 
-    /// Forgets the ranges with lost data (wounds) of each vnode for which `owe` returns false. `owe` must return true
-    /// if the vnode has other replicas to repair it from.
+    /// Discards the recorded data loss (wounded ranges) of each vnode that cannot be repaired. `owe` must return true
+    /// for a vnode that has other replicas to repair it from; that vnode's ranges are kept.
     pub(super) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
         self.ranges.retain(|vnode, _| owe(*vnode));
     }
 }
 
-/// Clears the wounds (ranges with lost data) of `vnode` if it has been pulled from every other replica.
-/// `was_non_voting` is true if voting on some registers was suspended before the pull.
+/// Handles a successful repair pull of `vnode`. If the vnode has been pulled from every other replica, its ranges with
+/// lost data (wounds) count as repaired. `was_non_voting` is true if Paxos voting on some registers was suspended
+/// before the pull.
 pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let is_whole = repair.rounds.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
@@ -139,8 +140,8 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     }
 }
 
-/// Gives up on the unreachable replicas of `vnode` after a data loss. This replica then serves the vnode again as soon
-/// as it has repaired it from the reachable replicas.
+/// Stops waiting for the unreachable replicas of `vnode` to restore data that this replica has lost. The vnode is
+/// served again as soon as it has been repaired from the reachable replicas.
 pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let was_non_voting = state.repair.rounds.is_mute();
@@ -148,8 +149,8 @@ pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     pulled(vnode, was_non_voting, cx);
 }
 
-/// Removes the damaged objects that remain in vnodes that are not awaiting repair. No replacement will arrive: either
-/// no other replica has the object, or it was a hint.
+/// Removes the corrupt objects for which repair has brought no replacement: either no other replica has the object, or
+/// it was a hint. Objects in vnodes that still await repair are kept.
 fn clean_up(cx: &mut Context<'_>) {
     if cx.state.durability.check_append(true).is_err() {
         return; // Later reads find them again.
@@ -174,8 +175,8 @@ pub(super) fn conclude(cx: &mut Context<'_>) {
     }
 }
 
-/// Handles a report of damaged ranges and keys in the store. Most reports repeat known damage, because pulls read the
-/// local objects too.
+/// Handles the store's report of corrupt ranges and keys. Most reports repeat known damage, because repair reads the
+/// corrupt local objects again.
 pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let bits = cx.state.view.ring.bits();
     let wounds = &mut cx.state.repair.wounds;

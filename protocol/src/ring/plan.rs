@@ -67,8 +67,8 @@ pub struct UnevenRack {
 }
 
 /// The cost that the ring planner assigns to imbalance, for each of its successive rounds. The first round moves a copy
-/// only from a node with too many copies to one with too few. The last round accepts a small imbalance where removing
-/// it would be expensive.
+/// only from a node with too many copies to one with too few. The last round tolerates a small imbalance if removing it
+/// would be expensive.
 const PRICES: [Price; 4] = [
     Price { held: 600, owned: 300, slack: 15 },
     Price { held: 1200, owned: 400, slack: 20 },
@@ -80,10 +80,10 @@ const PRICES_NEW: [Price; 2] =
     [Price { held: 1000, owned: 1000, slack: 15 }, Price { held: 4000, owned: 1000, slack: 15 }];
 /// The cost parameters used to judge whether a planned ring is balanced well enough.
 const PROMISE: Price = Price { held: UNIT, owned: UNIT, slack: 50 };
-/// How many of the least loaded nodes are considered as a vnode's new owner: this many from the whole ring, and this
-/// many from the current owner's rack.
+/// The number of least loaded nodes that the planner considers as a vnode's new owner. It takes this many from the
+/// whole ring, and this many again from the current owner's rack.
 const OFFERS: usize = 3;
-/// The number of candidate vnodes that are compared for a new node's first vnode.
+/// The number of candidate vnodes that the planner compares when it chooses a joining node's first vnode.
 const PLACES: usize = 16;
 
 /// Plans a ring of `nodes` (in the order of [`super::Ring::nodes`]), balanced by `weights` for a replication factor of
@@ -181,14 +181,15 @@ fn excess(draft: &Draft) -> Excess {
     })
 }
 
-/// True if the imbalance `new` is enough of an improvement on `old` to justify a step, which causes work in the whole
-/// cluster.
+/// True if lowering the ring's imbalance from `old` to `new` justifies another step in the plan. Each step causes work
+/// in the whole cluster.
 fn is_much_better(old: Excess, new: Excess) -> bool {
     if old.held > 0 { new.held * 4 <= old.held * 3 } else { new.held == 0 && new.owned * 2 <= old.owned }
 }
 
-/// Gives each joining node its first vnode. If no joining node can get one, moves another vnode to make that possible
-/// in the plan's next step. Returns false in that case, because the current step must then end.
+/// Gives each joining node its first vnode, as far as the current step of the plan allows. If not even one joining node
+/// can get a vnode, moves a vnode between existing nodes to make space. Returns false after such a move: the current
+/// step must end, and the nodes join in the next one.
 fn admit(draft: &mut Draft) -> bool {
     let joining = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
     for (admitted, newcomer) in joining.collect::<Vec<u16>>().into_iter().enumerate() {
@@ -203,8 +204,8 @@ fn admit(draft: &mut Draft) -> bool {
     true
 }
 
-/// Reassigns the vnode whose move costs least. `heir` returns a vnode's new owner. Returns false if no vnode can be
-/// reassigned.
+/// Reassigns one vnode: the cheapest to move among a few candidates. `heir` returns a vnode's new owner. Returns false
+/// if no vnode can be reassigned.
 fn give_one(draft: &mut Draft, heir: impl Fn(&Draft, usize) -> u16) -> bool {
     let mut places = Vec::with_capacity(PLACES);
     for vnode in around(draft.owners().len()) {
@@ -255,8 +256,8 @@ fn go_around(draft: &mut Draft, price: Price) -> bool {
     has_paid
 }
 
-/// Returns the candidates for a vnode's new owner. They are the emptiest nodes, and the owner of the next vnode on the
-/// ring, because giving the vnode to that node changes the least.
+/// Returns the candidates for a vnode's new owner: the least loaded nodes (`emptiest`), and the owner of the next vnode
+/// on the ring. The latter is included because giving it the vnode changes the replicas least.
 fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iterator<Item = u16> + use<> {
     let next = (1..draft.owners().len()).map(|ahead| draft.owners()[(vnode + ahead) % draft.owners().len()]);
     let of_rack = emptiest.iter().filter(|node| draft.rack(**node) == draft.rack(owner));
@@ -281,8 +282,8 @@ fn has_reason(draft: &Draft, owner: u16, emptiest: &[u16], price: Price) -> bool
         || price.held > UNIT && emptiest.iter().take(OFFERS).any(lacks)
 }
 
-/// True if moving a vnode from `owner` to `heir` can reduce the cost at all. A move transfers at least one copy, unless
-/// only ownership changes.
+/// A quick check that rules out useless moves. True if moving a vnode from `owner` to `heir` may gain more in balance
+/// than the move costs. A move costs the transfer of at least one copy, unless only ownership changes.
 fn may_pay(draft: &Draft, owner: u16, heir: u16, price: Price) -> bool {
     let (owner_excess, heir_excess) = (draft.excess(owner, price), draft.excess(heir, price));
     let held = owner_excess.held.max(0) - heir_excess.held.min(0);

@@ -18,12 +18,13 @@ use super::{RingNode, VNodeBits};
 /// The nodes of one rack, as indices.
 type Rack = Vec<u16>;
 
-/// A position in the fixed sequence of nodes that is repeated around a new ring to assign the vnodes.
+/// One position in the sequence of nodes that assigns the vnodes of a new ring. The sequence has a position for each
+/// node, and repeats around the ring.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The index of the rack that fills this position in the repeating sequence of nodes.
+    /// The index of the rack whose nodes take this position in the sequence that repeats around the ring.
     rack: usize,
-    /// The index of this position among those of its rack in the repeating sequence of nodes.
+    /// The rank of this position among the positions that belong to the same rack.
     member: usize,
 }
 
@@ -44,9 +45,11 @@ pub(super) fn assign_vnodes(bits: VNodeBits, nodes: &[RingNode]) -> Vec<u16> {
         .collect()
 }
 
-/// Returns the node at position `place` of the node sequence that repeats around the ring, in repetition number
-/// `cycle`. Each rack rotates its nodes through its positions at a different rate. Neighbours therefore vary, and a
-/// failed node's requests spread over many nodes.
+/// Returns the node that owns one vnode of a new ring. A sequence of positions repeats around the ring, and the vnode
+/// is at position `place` in repetition number `cycle`.
+///
+/// The nodes of a rack rotate through that rack's positions, at a different rate for each rack. Neighbours therefore
+/// vary, and a failed node's requests spread over many nodes.
 fn node_at(place: Place, cycle: usize, racks: &[Rack]) -> u16 {
     let rack = &racks[place.rack];
     let change = cycle + cycle / rack.len() * place.rack;

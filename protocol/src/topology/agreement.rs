@@ -73,13 +73,13 @@ pub struct Agreement {
     life: u64,
     random: u64,
     durable_state: DurableState,
-    /// A counter of the modifications to `durable_state`. `writing` holds the counter's value for the state being
-    /// written to disk, and `written` its value for the last durable state.
+    /// The number of modifications made to `durable_state`, used as its version. `writing` is the version being written
+    /// to disk, and `written` is the last durable version.
     changes: u64,
     writing: Option<u64>,
     written: u64,
-    /// Actions that are deferred until the agreement state is on disk. Each is paired with the number of state
-    /// modifications that must be durable (`written`) before it runs.
+    /// Actions that are deferred until the agreement state is on disk. Each is paired with a version of that state, and
+    /// runs once the durable version (`written`) has reached it.
     waiting: VecDeque<(u64, AgreementAction)>,
     pending: VecDeque<PendingChange>,
     proposal: Option<Proposal>,
@@ -104,16 +104,18 @@ struct PendingChange {
 struct Proposal {
     ballot: TopologyBallot,
     by: Voters,
-    /// The latest topology that is known to be decided. In a vote of all members, this topology defines who the members
-    /// are. A node that joins in a later topology cannot be a voter, because it may not know yet that it is a member.
+    /// The latest topology that is known to be decided. When all members vote on this proposal, the voters are taken
+    /// from this topology. A node that joins in a later topology cannot be a voter, because it may not know yet that it
+    /// is a member.
     known: Topology,
-    /// The topology that the first pending change applies to.
+    /// The topology from which this proposal is derived, by applying the oldest pending change request.
     base: Topology,
     /// The topology that results from applying the first pending change to `base`.
     wanted: Topology,
     /// The topology being proposed: `wanted`, or a topology that a voter has accepted in an earlier ballot.
     topology: Topology,
-    /// The earlier ballot in which a voter accepted `topology`, or the default ballot if none did.
+    /// The earlier Paxos ballot in which a voter accepted `topology`, or the default ballot if no voter has accepted
+    /// it.
     taken: TopologyBallot,
     is_accepting: bool,
     heard: BTreeSet<NodeId>,
@@ -155,9 +157,9 @@ impl Agreement {
         &self.durable_state.topology
     }
 
-    /// True if this node was removed from the cluster, so that its topology is stripped of users and certificate
-    /// authorities. The node must neither forward that topology nor propose changes to it, or the members would lose
-    /// their users and authorities too.
+    /// True if this node's copy of the topology lacks the users and certificate authorities, because the node was
+    /// removed from the cluster. The node must neither forward that topology nor propose changes to it. Otherwise the
+    /// members would lose their users and authorities too.
     pub fn lacks_secrets(&self) -> bool {
         self.topology().has_keys() && self.topology().member(self.me).is_none()
     }
@@ -332,7 +334,8 @@ impl Agreement {
         false
     }
 
-    /// Proposes the first pending change, or asks the voters again.
+    /// Starts a Paxos proposal for the oldest pending topology change. If a proposal is already in progress, resends
+    /// its request to the voters instead.
     fn propose(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         if self.lacks_secrets() {
             return self.give_up_wishes(|_| true, actions);
@@ -476,7 +479,7 @@ impl Agreement {
         self.propose(now, actions);
     }
 
-    /// Drops pending changes. Their outcome is reported as unknown.
+    /// Drops the pending topology changes for which `is_over` returns true, and reports their outcome as unknown.
     fn give_up_wishes(&mut self, is_over: impl Fn(&PendingChange) -> bool, actions: &mut Vec<AgreementAction>) {
         let names = self.voters().into_iter().filter_map(|voter| self.durable_state.topology.member(voter));
         let voters = names.map(|member| member.name.clone()).collect::<Vec<_>>().join(", ");

@@ -14,8 +14,8 @@ use crate::wire::request::{Level, QuorumKind};
 pub struct Availability {
     /// The number of virtual nodes that lack a reachable majority of replicas for at least one keyspace.
     pub vnodes_below_quorum: usize,
-    /// How many more nodes, chosen arbitrarily, can be down at the same time while a majority of each key's replicas
-    /// still answers.
+    /// The number of additional nodes that can fail at the same time, whichever they are, without any key losing a
+    /// majority of its replicas.
     pub spare_nodes: usize,
     /// True if a majority of each key's replicas still answers when any one rack fails.
     pub has_spare_rack: bool,

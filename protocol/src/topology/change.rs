@@ -22,8 +22,8 @@ use crate::wire::request::Level;
 /// A topology change that an operator or a member requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TopologyChange {
-    /// Adds a member that owns nothing yet, or gives an existing member a new data directory or address. To replace the
-    /// directory, [`Member::since`] must match the member's current entry.
+    /// Adds a member that owns no keys yet, or gives an existing member a new data directory or address. To replace the
+    /// directory, [`Member::since`] must equal the value that the topology records for the member.
     Join(Member),
     /// Starts moving keys towards the ring `goal`. If keys are already moving, the new goal replaces the old one.
     Begin {
@@ -55,13 +55,14 @@ pub enum TopologyChange {
         /// keepers are lost.
         by: Voters,
     },
-    /// Restores the votes of members whose data directories have new IDs because they were copied, restored or moved to
-    /// other disks. Each pair holds a directory's ID in the topology and its current ID.
+    /// Restores the voting rights of members whose data directories were copied, restored or moved to other disks, and
+    /// so have new IDs. Each pair holds the ID that the topology records for a directory, and the directory's current
+    /// ID.
     Readmit {
         copies: Vec<(u64, u64)>,
     },
-    /// Ends an unfinished recovery, a vote of all members on a much higher epoch that got Paxos promises but no
-    /// decision. The cluster advances to that epoch without declaring any member lost.
+    /// Ends an unfinished recovery. A recovery is a vote of all members on a much higher epoch; it is unfinished if it
+    /// got Paxos promises but no decision. The cluster advances to that epoch without declaring any member lost.
     EndRecovery {
         epoch: u64,
     },
@@ -130,8 +131,8 @@ pub enum ChangeError {
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
-    /// No member runs on a copied data directory whose vote must be restored: the topology already records every
-    /// directory's current ID.
+    /// No voting rights need to be restored, because no member runs on a copied data directory. The topology already
+    /// records every directory's current ID.
     #[error("no member needs to be readmitted: all data directories are already known to the cluster")]
     NobodyToReadmit,
     #[error("there is no member {name}; `rondo status` lists the members")]
@@ -196,7 +197,7 @@ pub enum ChangeError {
     #[error("limit reached: a cluster can have at most {max} {what}")]
     TooMany {
         what: &'static str,
-        /// Maximum number of `what`.
+        /// The limit on the number of items of the kind that `what` names.
         max: usize,
     },
     /// The members and vnode owners do not form a valid ring.
@@ -474,8 +475,9 @@ pub(super) fn recovery_epoch(known: u64) -> u64 {
     (known / RECOVERY_EPOCHS + 1) * RECOVERY_EPOCHS
 }
 
-/// True if all members vote on `epoch`, instead of only the regular voters (keepers). That applies to epochs that
-/// recover from lost keepers or restore the votes of copied data directories. `known` is the latest decided epoch.
+/// True if all members vote on `epoch`, instead of only the regular voters (keepers). All members vote to recover from
+/// the loss of keepers, and to restore the voting rights of members with copied data directories. `known` is the latest
+/// decided epoch.
 pub(super) fn is_decided_by_members(epoch: u64, known: u64) -> bool {
     [readmission_epoch(known), recovery_epoch(known)].contains(&epoch)
 }

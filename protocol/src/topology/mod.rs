@@ -231,8 +231,8 @@ impl Topology {
         Ok(ClusterView { epoch, cluster_id, me, ring, next, keyspaces, written_off, dropped, sweeps, access })
     }
 
-    /// Returns the entry in `lost` for the member's data directory, if that directory was declared lost and has not
-    /// been replaced yet.
+    /// Returns the record of the loss if the member's current data directory was declared lost. Returns `None` once the
+    /// member has a new directory.
     pub fn lost(&self, member: &Member) -> Option<&LostDisk> {
         self.lost.iter().find(|lost| lost.disk == member.disk)
     }
@@ -270,9 +270,10 @@ impl Topology {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// Returns the *keepers*: the members that vote on the next epoch, which a majority of them decides. They are the
-    /// longest-standing members that own keys, from different racks as far as possible. There is one keeper in a
-    /// cluster of up to two members, five in a cluster with at least five racks, and three otherwise.
+    /// Returns the *keepers*: the members that vote on topology changes. A majority of the keepers decides the next
+    /// epoch. The keepers are the longest-standing members that own keys, from different racks as far as possible.
+    /// There is one keeper in a cluster of up to two members, five in a cluster with at least five racks, and three
+    /// otherwise.
     pub fn keepers(&self) -> Vec<NodeId> {
         let mut members: Vec<&Member> = self.present().filter(|member| 0 < member.weight).collect();
         if members.is_empty() {

@@ -25,18 +25,19 @@ pub(super) fn is_copy(disk: u64, other: u64) -> bool {
     disk != other && disk & !COPY_BITS == other & !COPY_BITS
 }
 
-/// Returns the epoch number for the topology change that restores the votes of copied data directories. `known` is the
-/// latest epoch.
+/// Returns the epoch number for the topology change that restores the voting rights of members with copied data
+/// directories. `known` is the latest epoch.
 pub(super) fn readmission_epoch(known: u64) -> u64 {
     (known / READMISSION_EPOCHS + 1) * READMISSION_EPOCHS
 }
 
 impl Topology {
-    /// Returns the copied data directories whose votes should be restored, each as its ID in the topology and its
-    /// current ID. `disk` returns a node's current directory ID, or `None` if the node does not answer.
+    /// Returns the copied data directories whose members should get their voting rights back. Each pair holds the ID
+    /// that the topology records, and the directory's current ID. `disk` returns a node's current directory ID, or
+    /// `None` if the node does not answer.
     ///
-    /// Returns `None` if too few members answer. Also returns `None` if most regular voters (keepers) still have their
-    /// vote, because a normal topology change is then enough.
+    /// Returns `None` if too few members answer. Also returns `None` if most regular voters (keepers) can still vote,
+    /// because a normal topology change is then enough.
     pub fn copies_to_readmit(&self, disk: impl Fn(NodeId) -> Option<u64>) -> Option<Vec<(u64, u64)>> {
         let there: BTreeMap<NodeId, (u64, u64)> =
             self.present().filter_map(|member| Some((member.id(), (member.disk, disk(member.id())?)))).collect();
@@ -51,8 +52,9 @@ impl Topology {
         (is_needed && is_possible).then(|| copies.collect())
     }
 
-    /// Restores the votes of copied data directories by recording their current IDs, and advances to the next epoch
-    /// reserved for such a change. Directories that were declared lost are skipped.
+    /// Restores the voting rights of members with copied data directories, by recording the directories' current IDs.
+    /// Directories that were declared lost are skipped. The topology advances to the next epoch reserved for such a
+    /// change.
     pub(super) fn readmit(&mut self, copies: &[(u64, u64)]) -> Result<(), ChangeError> {
         let before = self.epoch - 1;
         let mut is_news = false;

@@ -58,7 +58,7 @@ struct Stream {
     position: Bytes,
     /// The request in progress, and when it was sent.
     asked: Option<(FollowerRequestId, Instant)>,
-    /// The topology epoch of the shard's last reply, and the time at which the request for that reply was sent. `None`
+    /// The topology epoch of the shard's last reply, and the time at which the corresponding request was sent. `None`
     /// while a ring change is moving the watched keys.
     answered: Option<(u64, Instant)>,
     failures: Option<Failures>,
@@ -77,7 +77,8 @@ pub enum FollowerEvent {
 }
 
 impl Follower {
-    /// Creates a follower without keys. An idle follower gets a reply from each shard every `wait`.
+    /// Creates the client side of a watch, with no keys yet. While no key changes, each shard sends an empty reply
+    /// every `wait`.
     pub fn new(wait: Duration, patience: Duration) -> Follower {
         Follower {
             wait,
@@ -231,8 +232,9 @@ impl Following for Follower {
     }
 }
 
-/// Ends the `CHANGES` request `id`. Returns the shard that it was sent to, the state of the requests to that shard, and
-/// the time at which it was sent. Returns `None` if that state has since been replaced.
+/// Marks the `CHANGES` request `id` as finished. Returns the shard that received the request, that shard's `Stream`,
+/// and the time at which the request was sent. Returns `None` if no stream waits for this request, because its stream
+/// was replaced.
 fn end_request(streams: &mut Streams, id: FollowerRequestId) -> Option<(PeerShard, &mut Stream, Instant)> {
     streams.iter_mut().find_map(|(replica, stream)| {
         let (_, asked_at) = stream.asked.take_if(|(asked, _)| *asked == id)?;

@@ -36,11 +36,11 @@ pub trait Following {
     fn on_failure(&mut self, id: FollowerRequestId, failure: FollowerFailure, now: Instant);
 }
 
-/// Identifies a request of a follower. Later requests have greater ids.
+/// Identifies a request sent by the client of a watch or feed. Later requests have greater IDs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct FollowerRequestId(pub u64);
 
-/// A request that the driver must send to exactly this shard.
+/// A request of a watch or feed, with its destination shard. The caller must send it to exactly that shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FollowerRequest {
     pub id: FollowerRequestId,
@@ -56,13 +56,13 @@ pub enum FollowerQuery {
     Read(ObjectKey),
 }
 
-/// Whether a failure of a follower's request is transient or lasting. The follower retries in both cases.
+/// Whether the failure of a watch or feed request is transient or lasting. The client retries in both cases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FollowerFailure {
     /// A failure that may clear up without intervention, such as a lost connection.
     Transient,
-    /// The node rejects the watch, for example because it runs too old a version. The follower reports a stall without
-    /// delay.
+    /// The node rejects the watch, for example because it runs too old a version. The client reports the watch as
+    /// stalled without the usual delay.
     Lasting,
 }
 
@@ -85,8 +85,8 @@ impl Failures {
         Failures { count: count.saturating_add(1), since, retry_at: now + backoff, is_lasting }
     }
 
-    /// True if the replica counts as down, so that a stall may be reported: the failure is lasting, or failures have
-    /// continued for `patience`.
+    /// True if the replica counts as down, because the failure is lasting or failures have continued for `patience`. A
+    /// watch or feed is reported as stalled if too many replicas are down.
     pub(super) fn is_down(&self, patience: Duration, now: Instant) -> bool {
         self.is_lasting || self.since + patience <= now
     }

@@ -33,8 +33,8 @@ pub enum ChangesFilter {
     Feed(Box<FeedFilter>),
 }
 
-/// A [`ChangesQuery`] together with its requester. A client connection passes it to its own shard's protocol state
-/// machine.
+/// A [`ChangesQuery`] together with its requester. The shard that holds the client's connection passes it to its own
+/// protocol state machine.
 #[derive(Clone, Debug)]
 pub struct ChangesRequest<Filter = ChangesFilter> {
     /// Identifies the requester; returned with [`crate::Effect::Changes`].
@@ -112,7 +112,7 @@ impl<Filter> ChangesRequest<Filter> {
 }
 
 impl Notification {
-    /// The memory that a feed's follower needs for a notification of `key`, in bytes.
+    /// The memory, in bytes, that a change feed's client needs for a notification of `key`.
     pub fn cost(key: &[u8]) -> usize {
         FEED_NOTIFICATION_BYTES + key.len()
     }

@@ -81,8 +81,8 @@ struct OpenRequest {
 #[derive(Debug)]
 enum RequestStage {
     /// The request is loading keys from the store to report their digests. `left` holds the indexes of the keys still
-    /// to load, with the next one last. `position` marks the end of the shard's buffer of recent writes as of before
-    /// the first load.
+    /// to load, in reverse order. `position` is the end of the shard's buffer of recent writes, taken before the first
+    /// load.
     Listing {
         left: Vec<usize>,
         position: Bytes,
@@ -255,7 +255,8 @@ fn begin_loads(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles the result of the load `ticket`, and replies if it was the last one of its request.
+/// Handles a key that the store has loaded for a watch request. `ticket` identifies the load. Replies to the request if
+/// it has no more keys to load.
 pub(crate) fn loaded(ticket: Ticket, found: &LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::WatchLoad(request)) = operations.remove(ticket) else { return };
     cx.state.watches.loads -= 1;

@@ -13,7 +13,7 @@ use crate::register::RegisterRecord;
 use crate::ring::ObjectKey;
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 
-/// Returns the digest that identifies a stored object in watch notifications. For a register, it depends only on the
+/// Returns the digest that identifies a stored object in watch notifications. A register's digest depends only on its
 /// accepted Paxos ballot. The promised ballot is left out, because it can differ between replicas that hold the same
 /// value.
 pub(crate) fn digest(object: &EncodedObject) -> u64 {
@@ -51,9 +51,9 @@ pub(crate) fn reply_of_versions(
     DataReply::Watched { identity, reply: Box::new(reply) }
 }
 
-/// Turns the `reply` to a register get into a reply to `WATCH_GET`, by adding the digests of `record`. A register's
-/// value expires only when the replicas agree that it has. This reply therefore never omits a value because of the
-/// local clock.
+/// Turns the `reply` to a register get into a reply to `WATCH_GET`, by adding the digests of `record`. The reply never
+/// omits a value as expired by the local clock, because a register's value expires only when the replicas agree on its
+/// expiry.
 pub(crate) fn reply_of_register(record: &RegisterRecord, reply: DataReply, wall: Hlc) -> DataReply {
     let version = ballot_digest(record.written) ^ record.expires_at.unwrap_or_default().0;
     let identity = StateIdentity {

@@ -16,14 +16,15 @@ use crate::repair::tree_node::TreeNode;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Ticket;
 
-/// The progress of an incremental pull through its virtual node.
+/// The progress of an incremental repair through the token range of one virtual node.
 #[derive(Debug)]
 pub(super) struct ChangePull {
     position: PullPosition,
     /// The token range that is still to be fetched.
     rest: TokenRange,
-    /// The recently written local objects that the source replica can skip, each as its token and hash. The list covers
-    /// the tokens from the start of `rest` up to the second element of the pair.
+    /// The recently written local objects, which the other replica need not send. The first element lists each object's
+    /// token and hash. The second element is the last token that this list covers; the list begins at the start of
+    /// `rest`.
     named: Option<(Vec<(Token, u64)>, Token)>,
 }
 
@@ -32,7 +33,8 @@ impl ChangePull {
         ChangePull { position, rest: tokens, named: None }
     }
 
-    /// The next request to the source; `None` if the recent local objects must be listed first.
+    /// Builds the next request for the other replica's recent writes. Returns `None` if the recently written local
+    /// objects must be listed first, because the request contains their hashes.
     pub(super) fn ask(&self) -> Option<ChangeAsk> {
         let (marks, last) = self.named.as_ref()?;
         let known = marks.iter().filter(|(token, _)| self.rest.first <= *token).map(|(_, mark)| *mark).collect();
@@ -63,8 +65,9 @@ impl ChangePull {
     }
 }
 
-/// Handles the source's answer with its recent objects. If `answer` is `None`, the cursor is invalid and the pull falls
-/// back to a Merkle tree comparison.
+/// Handles the answer to an incremental repair request, which holds the objects that the other replica has written
+/// recently. If `answer` is `None`, that replica has rejected the request's cursor (a position in its log). The repair
+/// then falls back to a Merkle tree comparison.
 pub(crate) fn on_changes(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -105,7 +108,8 @@ pub(crate) fn on_changes(
 }
 
 impl Pull {
-    /// Drops the cursor and falls back to a full Merkle tree comparison.
+    /// Abandons incremental repair: discards the saved position in the other replica's log, and falls back to a full
+    /// Merkle tree comparison.
     pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
         if self.changes.take().is_some() {
             self.parts = vec![TreeNode::WHOLE];

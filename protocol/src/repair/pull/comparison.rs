@@ -14,8 +14,8 @@ use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
-/// The threshold for importing a Merkle tree node's objects in bulk instead of merging them: the source replica must
-/// have at least this many times as many objects there as this replica. Requiring an empty range would not work,
+/// The threshold for importing a Merkle tree node's objects in bulk instead of merging them. It is the minimum ratio of
+/// the other replica's object count in that node to the local count. Requiring a local count of zero would not work,
 /// because a new replica accepts writes before it receives the older objects.
 const FILL_OVER: u32 = 3;
 
@@ -90,11 +90,12 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
-    /// True if this repair pull should delete old local objects that the source replica does not have. "Old" means
-    /// unchanged since the second-to-last round of tombstone expiry (sweep).
+    /// True if this repair pull should delete old local objects that the source replica lacks. That requires a local
+    /// data loss, and a source that is an intact replica in the current ring. "Old" means unchanged since the
+    /// second-to-last round of tombstone expiry (sweep).
     ///
-    /// Every replica without data loss had all objects of that age. If such a replica lacks one now, the object has
-    /// since been replaced or purged. The local copy then exists only because a data loss has brought it back.
+    /// Every intact replica had all objects of that age. If such a replica lacks one, the object has since been
+    /// replaced or purged. The local copy then exists only because the data loss has brought it back.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
         let placement = cx.state.view.placement(self.task.group);
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);

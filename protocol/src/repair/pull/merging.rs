@@ -20,11 +20,11 @@ use crate::replica::{self, PulledBy};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
-/// Handles a batch of objects from the replica being pulled from (the source).
+/// Handles a batch of objects that a repair pull has fetched from another replica (the source).
 ///
-/// `unknown` lists the object hashes in the request that the source does not have. `left` is the number of Merkle tree
-/// nodes at the end of the request that may have more objects. `lsns` holds the objects' log sequence numbers at the
-/// source, if it sends them.
+/// The request named some Merkle tree nodes and the hashes of local objects. `unknown` lists those hashes for which the
+/// source has no object. The batch may be incomplete for the last `left` of those tree nodes. `lsns` holds the objects'
+/// log sequence numbers at the source, if the source sends them.
 pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -144,7 +144,8 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// True if the refusal concerns only one object. The pull then merges the other objects before it fails.
+/// True if the reason for refusing a merge applies to only one object. Repair then still merges the other fetched
+/// objects before it reports failure.
 fn is_of_one(refusal: Refusal) -> bool {
     matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings)
 }

@@ -20,7 +20,8 @@ pub(super) struct WantedNode {
     pub(super) part: TreeNode,
     /// The estimated number of objects under the tree node.
     pub(super) objects: u32,
-    /// True if the request lists the hashes of the local objects, so that the source can skip them.
+    /// True if the request for this tree node's objects lists the hashes of the local objects, so that the other
+    /// replica can skip them.
     pub(super) names_own: bool,
 }
 
@@ -136,9 +137,9 @@ impl Pull {
         Wanted { part, known }
     }
 
-    /// Requeues the last `left` Merkle tree nodes of the sorted `wanted_nodes`, because the source replica may have
-    /// more objects for them. Returns false if the pull makes no progress: the source keeps announcing more objects but
-    /// sends no new ones.
+    /// Requeues the Merkle tree nodes for which the other replica's answer may be incomplete. These are the last `left`
+    /// elements of the sorted `wanted_nodes`. Returns false if the repair makes no progress, because that replica
+    /// announces more objects but sends no new ones.
     pub(super) fn put_back(
         &mut self,
         mut wanted_nodes: Vec<WantedNode>,

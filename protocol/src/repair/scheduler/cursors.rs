@@ -26,14 +26,14 @@ impl RepairScheduler {
         }
     }
 
-    /// Returns the progress of incremental repair: the saved log positions for each replica group and source replica
-    /// that has a cursor.
+    /// Returns the saved progress of incremental repair, as log positions for each (replica group, source replica)
+    /// pair. Pairs without saved progress are omitted.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, PullPosition)> {
         self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.position?)))
     }
 
-    /// True if this replica has a cursor for every source of `group`, so the group needs no periodic Merkle tree
-    /// comparison.
+    /// True if `group` can be repaired incrementally from each of its other replicas, because a position in each one's
+    /// log (a cursor) is saved. The group then needs no periodic Merkle tree comparison.
     pub(crate) fn has_all_cursors(&self, group: ReplicaGroup) -> bool {
         self.pairs[self.places_of(group.vnode)].iter().all(|pair| pair.group != group || pair.position.is_some())
     }

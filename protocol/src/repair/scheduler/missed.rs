@@ -21,9 +21,10 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues repair pulls after a peer's shard has failed to report which writes this replica missed. That shard may
-    /// have coordinated writes to any key in its virtual nodes, even keys that it does not replicate. All those virtual
-    /// nodes are therefore pulled from every other replica. `shards` is the shard count of the peer's node.
+    /// Queues repair pulls because a peer's shard has failed to report which of its writes this replica missed. That
+    /// shard may have coordinated writes to any key in its virtual nodes, even keys that it does not replicate. All
+    /// those virtual nodes are therefore pulled from every other replica. `shards` is the shard count of the peer's
+    /// node.
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
@@ -44,10 +45,10 @@ impl RepairScheduler {
         self.outside_coordinators.insert(peer);
     }
 
-    /// Schedules repair after a peer's shard becomes unreachable. The last writes that the peer coordinated may have
-    /// missed this replica, and the peer may never report that. The replica groups that it coordinated are therefore
-    /// pulled from the other replicas. The pulls start after [`COMPARE_AFTER_LOSS`], so that those writes have time to
-    /// arrive there.
+    /// Schedules repair after a peer's shard becomes unreachable. This replica may have missed the last writes that the
+    /// peer coordinated, and the peer may never report that. So the replica groups for which the peer coordinated
+    /// writes are pulled from the other replicas. The pulls start after [`COMPARE_AFTER_LOSS`], so that those writes
+    /// have time to reach the other replicas.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         let is_outside = self.outside_coordinators.remove(&peer);
         let is_coordinated =

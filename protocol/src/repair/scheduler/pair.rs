@@ -12,20 +12,20 @@ pub(super) struct Pair {
     /// True if a repair pull from this source replica has succeeded. Reset when this replica restarts or may have
     /// missed writes.
     pub(super) is_pulled: bool,
-    /// True if the replica group was repaired from this source at a time when the source was not missing lost data.
-    /// Reset by each round of tombstone expiry (sweep) and each change of replicas.
+    /// True if the replica group was repaired from this source replica while the source was intact (had no unrepaired
+    /// data loss). Reset by each round of tombstone expiry (sweep) and each change of replicas.
     pub(super) is_heard_whole: bool,
     /// True if the group is wounded (has lost data locally) and must still be pulled from this source.
     pub(super) is_owed: bool,
-    /// If set, this replica does not vote on the replica group's registers. The suspension is lifted by the end of a
-    /// repair pull that started at or after this time.
+    /// If set, this replica's Paxos voting on the replica group's registers is suspended. The field is cleared when a
+    /// repair pull that started at or after this time succeeds.
     pub(super) mute_until: Option<Instant>,
     /// True if an operator has requested a full comparison that is still pending.
     pub(super) is_asked: bool,
     /// True if the pull is postponed because the source was unreachable.
     pub(super) is_put_off: bool,
     pub(super) is_running: bool,
-    /// True if the pull is delayed because the group was being pulled from another source.
+    /// True if this repair pull is delayed because the same replica group was being pulled from another replica.
     pub(super) is_waiting: bool,
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.

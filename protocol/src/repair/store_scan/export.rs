@@ -16,7 +16,7 @@ use crate::ticket::Ticket;
 #[derive(Debug)]
 pub(crate) struct RecordExport {
     tokens: TokenRange,
-    /// The bytes of memory reserved for the page.
+    /// The memory reserved for the requested page of records, in bytes.
     reserved: usize,
     pub(super) page: Option<RecordPage>,
 }

@@ -11,15 +11,17 @@ use crate::limits::REPLICAS_MAX;
 pub(super) type Row = [u16; REPLICAS_MAX];
 const NOBODY: u16 = u16::MAX;
 
-/// The planner spreads each node's vnode numbers evenly modulo this number. A vnode's shard is its number modulo the
-/// shard count, so this loads the shards evenly for every shard count that divides this number.
+/// The modulus used to balance a node's shards: the planner spreads each node's vnode numbers evenly over the
+/// remainders. A vnode's shard is its number modulo the shard count, so the shards are loaded evenly for every shard
+/// count that divides this modulus.
 pub(super) const REMAINDERS: usize = 48;
-/// The planner's penalty for loading a node's shards unevenly. It applies when a node gains a vnode whose number has
-/// the same remainder, modulo `REMAINDERS`, as many of the node's other vnodes. Such vnodes land on the same shard.
+/// The planner's penalty for loading a node's shards unevenly. Vnodes whose numbers are equal modulo `REMAINDERS` land
+/// on the same shard. When a node gains a vnode, the penalty grows with the number of such vnodes that the node already
+/// owns.
 const CROWD: i64 = UNIT / 2;
 
-/// The first N nodes found when walking the ring forwards from a vnode, where N is the replication factor. The
-/// preceding vnode's preference list is derived from them.
+/// The first N distinct nodes found when walking the ring forwards from a vnode, where N is the replication factor. The
+/// result for one vnode is derived from the result for the following vnode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Met {
     nodes: Row,
@@ -248,7 +250,8 @@ impl Draft {
     }
 
     /// Returns the nodes that a forward walk around the ring would find if `owner` got `vnode`. The walk starts just
-    /// after `vnode` and reaches it last, so only the end of the result depends on `owner`.
+    /// after `vnode`, goes around the whole ring, and ends at `vnode`. So only the end of the result depends on
+    /// `owner`.
     fn met_behind(&self, vnode: usize, owner: u16) -> Met {
         let mut met = self.met[(vnode + 1) % self.owners.len()];
         let (old, old_rack, rack) = (self.owners[vnode], self.rack(self.owners[vnode]), self.rack(owner));
@@ -263,8 +266,8 @@ impl Draft {
         met
     }
 
-    /// Updates `met`, the nodes found by a walk around the ring, for a walk that starts one vnode earlier. That vnode
-    /// belongs to `owner`.
+    /// Extends a forward walk around the ring by one vnode at its start. `met` holds the nodes that the walk finds, and
+    /// `owner` owns the added vnode.
     fn meet(&self, met: &mut Met, owner: u16) {
         let rack = self.rack(owner);
         meet_first(&mut met.nodes[..self.copies], owner, |node| node == owner);

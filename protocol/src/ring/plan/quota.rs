@@ -58,8 +58,8 @@ fn members_by_rack(weights: &[u16], racks: &[u16]) -> Vec<Vec<usize>> {
     members
 }
 
-/// Finds by bisection the number of copies per unit of weight at which `sum` returns `wanted`. `sum` must be
-/// non-decreasing, with its maximum at `most`.
+/// Finds by bisection the argument, from 0 to `most`, for which `sum` returns `wanted`. The argument is a number of
+/// copies per unit of weight. `sum` must be non-decreasing, and reach its maximum at `most`.
 fn level_where(most: f64, wanted: f64, sum: impl Fn(f64) -> f64) -> f64 {
     let (mut low, mut high) = (0.0, most);
     for _ in 0..f64::MANTISSA_DIGITS {

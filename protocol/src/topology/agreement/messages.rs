@@ -17,8 +17,9 @@ pub struct TopologyBallot {
     pub life: u64,
 }
 
-/// A node's Paxos acceptor state for topology changes. Normally it is the vote of a keeper (a designated voting member)
-/// on the next epoch. In a recovery from the loss of most keepers, all members vote, and it is this member's vote.
+/// A node's Paxos acceptor state for topology changes. Normally only the designated voting members (keepers) act as
+/// acceptors, and they vote on the next epoch. In a recovery from the loss of most keepers, every member is an
+/// acceptor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopologyVote {
     /// The epoch being voted on in a recovery, or 0 for a normal vote. In a recovery, all members vote, because too
@@ -33,8 +34,8 @@ pub struct TopologyVote {
 /// The state of the topology agreement that a node persists across restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DurableState {
-    /// The ID of the data directory that holds this state. If the topology records a different ID for this node, the
-    /// node cannot vote, because its promises belong to another directory or may be out of date.
+    /// The ID of the data directory that holds this state. The node may vote only if the topology records this ID for
+    /// it. With a different ID, the node's Paxos promises may be stored in another directory, or be out of date.
     pub disk: u64,
     /// The ID of the data directory that this directory replaces, or 0 if there is none. The old ID stays in the
     /// topology until the members agree on the new one.
@@ -53,17 +54,20 @@ impl DurableState {
     }
 
     /// Creates the topology agreement state for a data directory that is a copy of another one. `kept` is the state
-    /// found in the copy, and `topology` is the latest topology. The copy gets a new directory ID, derived from the
-    /// original's. Its Paxos promises and accepted proposals are kept, because they apply again if the members restore
-    /// the copy's vote.
+    /// found in the copy, and `topology` is the latest topology.
+    ///
+    /// The copy gets a new directory ID, derived from the original's, and cannot vote until the members accept that ID.
+    /// Its Paxos promises and accepted proposal then apply again, so they are retained unless `topology` is of another
+    /// epoch.
     pub fn of_copy(kept: DurableState, drawn: u64, name: &str, topology: Topology) -> DurableState {
         let disk = number_of_copy(kept.disk, drawn);
         let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { TopologyVote::default() };
         DurableState { vote, ..DurableState::new(disk, name, topology) }
     }
 
-    /// True if another data directory has taken over as the node `name`: the topology records neither this directory
-    /// nor the one that it replaces. The members may then have decided many changes without this directory.
+    /// True if the node `name` has since run on another data directory, which has superseded this one. The topology
+    /// then records neither `disk` nor `replaces` for the node. The members may have decided many changes without this
+    /// directory.
     pub fn has_successor(&self, name: &str) -> bool {
         self.topology.named(name).is_some_and(|own| ![self.disk, self.replaces].contains(&own.disk))
     }

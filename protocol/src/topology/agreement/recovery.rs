@@ -27,9 +27,9 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote on restoring the voting rights of copied data directories, including its own. `own`
-    /// is this node's entry in the topology. The node must run on a copy of the directory in that entry, and at the
-    /// address in that entry.
+    /// True if this node may vote on a readmission: the change that restores the voting rights of members that run on
+    /// copied data directories. `own` describes this node in the topology. The node must run on a copy of the directory
+    /// named in `own`, and at the address in `own`.
     ///
     /// At another address, the node may belong to a clone of a cluster that is still running. The original cluster must
     /// not learn a later epoch from its clone.
@@ -46,9 +46,9 @@ impl Agreement {
     /// Proposes to end an unfinished recovery (a vote of all members on a much higher epoch). Called when this member
     /// has made a Paxos promise for that epoch, but sees another node deciding lower epochs.
     ///
-    /// In that case either this member was declared lost, or the recovery's proposer has stopped. The promise forbids
-    /// the lower epochs, so the other members would continue without this one. The proposal either completes the
-    /// recovery, or moves all members to the promised epoch.
+    /// In that case either this member was declared lost, or the recovery's proposer has stopped. This member's promise
+    /// forbids it to take part in the lower epochs, so the cluster would continue without it. The proposal either
+    /// completes the recovery, or moves all members to the promised epoch.
     pub(super) fn end_recovery(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let change = TopologyChange::EndRecovery { epoch: self.promised_recovery() };
         if self.pending.iter().all(|change| change.change.by() == Voters::Keepers) {
@@ -56,8 +56,8 @@ impl Agreement {
         }
     }
 
-    /// Rebases the proposal: applies the first pending change to `base`, a newer topology than the one that this node
-    /// knew.
+    /// Rebuilds this node's proposal on `base`, a newer topology than the one from which the proposal was derived. The
+    /// oldest pending change is applied to `base` instead.
     pub(super) fn build_on(&mut self, base: Topology, actions: &mut Vec<AgreementAction>) {
         let (Some(change), Some(proposal)) = (self.pending.front(), &mut self.proposal) else { return };
         match base.amended(&change.change) {
@@ -75,9 +75,9 @@ impl Agreement {
         }
     }
 
-    /// True if enough voters have agreed to the proposed topology. In a recovery, where all members vote, they must
-    /// include a majority of the keepers (the regular voters) or all surviving keepers. The proposer then learns of
-    /// every earlier decision in which those keepers took part.
+    /// True if enough voters have agreed to the proposed topology. Normally that is a majority of the keepers (the
+    /// regular voters). In a recovery all members vote, and those who agree must include a majority of the keepers or
+    /// all surviving keepers. The proposer thereby learns of every earlier decision in which those keepers took part.
     pub(super) fn is_enough(&self) -> bool {
         let Some(Proposal { by, known, base, heard, .. }) = &self.proposal else { return false };
         let voters = self.voters();

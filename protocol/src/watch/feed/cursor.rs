@@ -1,5 +1,5 @@
-//! The cursor from which a change feed resumes. It encodes the watermarks (times up to which changes are delivered) of
-//! all members in at most 145 bytes.
+//! The cursor from which a change feed resumes. For each member it holds a watermark: the time up to which that
+//! member's changes have been delivered. Its binary encoding takes at most 145 bytes.
 
 use core::fmt;
 use core::str::FromStr;
@@ -50,8 +50,9 @@ pub enum CursorError {
 
 impl FeedCursor {
     /// Creates a feed cursor from `times`, which holds each member's watermark (the time up to which its changes are
-    /// delivered). To stay small, the cursor stores one watermark for most members, and separate ones for a few that
-    /// are far behind. An unreachable member thus does not make all others repeat their changes on resume.
+    /// delivered). To stay small, the cursor stores one shared watermark for most members. A few members that are far
+    /// behind get their own, so that they do not hold the shared one back. Otherwise one unreachable member would make
+    /// all others repeat their changes when the feed resumes.
     pub(super) fn new(
         (cluster_id, selection): (u64, &FeedSelection),
         floor: Watermark,

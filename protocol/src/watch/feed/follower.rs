@@ -43,11 +43,12 @@ pub struct FeedFollower {
     selection: FeedSelection,
     /// How long a shard may hold each request open while it waits for a change.
     wait: Duration,
-    /// How long requests may keep failing at too many members before the follower emits [`FeedFollowerEvent::Stalled`].
+    /// How long the feed tolerates failing requests. If so many members fail for this long that the feed cannot
+    /// advance, it emits [`FeedFollowerEvent::Stalled`].
     patience: Duration,
     memory_bytes: usize,
     stage: FeedStage,
-    /// The cursor from which the first [`FeedFollower::route`] resumes.
+    /// The cursor at which the feed resumes, if any. The first call of [`FeedFollower::route`] uses it.
     resume: Option<FeedCursor>,
     routed: Routed,
     floor: Watermark,
@@ -90,7 +91,7 @@ pub struct FeedRoute<'a> {
     pub copies: u8,
 }
 
-/// The parts of the last [`FeedRoute`] that the follower still needs.
+/// The parts of the most recently adopted topology ([`FeedRoute`]) that the feed's client still needs.
 #[derive(Clone, Copy, Debug, Default)]
 struct Routed {
     cluster_id: u64,
@@ -99,7 +100,7 @@ struct Routed {
     copies: u8,
 }
 
-/// Why a follower cannot use a topology.
+/// Why the client of a change feed cannot use a topology to route its requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RouteError {
     /// The cursor to resume from belongs to another cluster or another selection of keys, so the feed cannot continue.
@@ -226,13 +227,14 @@ impl FeedFollower {
         Some(FeedFollowerEvent::Progress { cursor: self.cursor(), current: self.current })
     }
 
-    /// The number of members that the feed can do without. Any majority of a key's replicas then still includes a
-    /// member that the feed hears from.
+    /// The number of members whose failure the feed tolerates. With that many failing, any majority of a key's replicas
+    /// still includes a member that reports its changes to the feed.
     fn tolerated(&self) -> usize {
         usize::from(self.routed.copies / 2)
     }
 
-    /// Returns, for each node, the minimum of `value` over the node's streams (one stream per shard).
+    /// Returns, for each node, the minimum of `value` over the feed's request streams to that node's shards.
+    /// `is_listing` selects the streams that list existing keys, instead of those that report changes.
     fn per_node<T: Ord + Copy>(&self, is_listing: bool, value: impl Fn(&FeedStream) -> T) -> BTreeMap<NodeId, T> {
         let mut least = BTreeMap::new();
         for (id, stream) in self.streams.iter().filter(|(id, _)| id.is_listing == is_listing) {
@@ -244,8 +246,8 @@ impl FeedFollower {
         least
     }
 
-    /// True if the feed has heard from enough shards. Each shard's stream of changes must either satisfy `is_done` or
-    /// be failing. The failing streams may belong to only as many members as the feed can do without.
+    /// True if enough of the feed's request streams (one per shard) satisfy `is_done`. All remaining streams must be
+    /// failing, and must belong to no more members than the feed tolerates (`tolerated`).
     fn have_enough(&self, is_listing: bool, is_done: impl Fn(&FeedStream) -> bool) -> bool {
         let mut open = self.streams.iter().filter(|(id, stream)| id.is_listing == is_listing && !is_done(stream));
         open.all(|(id, stream)| stream.failures.or(self.reads.failures_of(*id)).is_some())
@@ -265,13 +267,14 @@ impl FeedFollower {
         FeedCursor::new((self.routed.cluster_id, &self.selection), self.floor, times.into_iter().collect())
     }
 
-    /// The maximum size of a reply in bytes, chosen so that two replies per stream fit into half of the memory budget.
+    /// The maximum size in bytes of a shard's reply to this feed. It is chosen so that two replies for each request
+    /// stream fit into half of the feed's memory budget.
     fn reply_bytes(&self) -> usize {
         (self.memory_bytes / 4 / self.streams.len().max(1)).clamp(FEED_REPLY_BYTES_MIN, FEED_REPLY_BYTES_MAX)
     }
 
-    /// Ends the feed's starting stage once enough shards have reported the time from which they deliver changes (their
-    /// watermark). The shards that have not answered start from the earliest reported time.
+    /// Ends the feed's starting stage, if enough shards have reported a start time (watermark) from which they deliver
+    /// changes. Shards that have not answered get the earliest of the reported times.
     fn finish_start(&mut self) {
         let FeedStage::Starting { lists } = self.stage else { return };
         let watermarks = || self.streams.values().filter_map(|stream| stream.done.watermark);

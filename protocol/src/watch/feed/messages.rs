@@ -23,7 +23,7 @@ pub struct FeedSelection {
 pub struct FeedFilter {
     pub selection: FeedSelection,
     /// The node that the client intends to reach. `shard` and `shards` give the intended shard and the node's shard
-    /// count. If the request arrives at a different shard, it is refused, because the client would otherwise miss keys.
+    /// count. Any other shard refuses the request, because its answer would make the client miss keys.
     pub node: NodeId,
     pub shard: u16,
     pub shards: NonZeroU16,
@@ -40,8 +40,9 @@ pub enum FeedStart {
     Now,
     /// Asks for a listing of all keys that have a value, without their digests.
     Listing,
-    /// Asks for the keys stored since the previous reply, which the request's opaque resume position identifies. If
-    /// that position is no longer valid, asks for the keys stored after the given watermark (a time) instead.
+    /// Asks for the keys written since the shard's previous reply. The request's opaque resume position identifies that
+    /// reply. If the position has become invalid, the shard instead returns the keys written after the given time
+    /// (watermark).
     After(FeedResume),
 }
 

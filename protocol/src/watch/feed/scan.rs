@@ -27,9 +27,9 @@ use crate::wire::reply::Refusal;
 pub(super) struct ScanPosition {
     /// The first token that is still to be read.
     next: Token,
-    /// The end of the shard's buffer of recent writes, just before the scan read its first page. `watermark` holds the
-    /// time of the same moment. After the scan, the feed continues from that moment, so it misses no write made during
-    /// the scan.
+    /// The end position of the shard's buffer of recent writes, taken just before the scan read its first page.
+    /// `watermark` is the time at which it was taken. After the scan, the feed continues from this position, so it
+    /// misses no write made during the scan.
     tail: TailPosition,
     watermark: Hlc,
 }
@@ -95,8 +95,8 @@ pub(super) fn begin(
     }
 }
 
-/// Returns the next token ranges to scan, starting at `first`, with the read method that they share. The list is never
-/// empty: `None` means that nothing is left.
+/// Returns the next token ranges that a feed's scan must read, starting at `first`. All of them are read with the same
+/// method, which is returned too. Returns `None`, never an empty list, if nothing is left.
 fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option<(Method, Vec<TokenRange>)> {
     let (filter, view) = (&request.query.filter, &state.view);
     let (_, copies) = view.place(&filter.selection.keyspace)?;
@@ -152,9 +152,9 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
     }
 }
 
-/// Replies to a feed request with the last page of a store scan. For a listing of keys, the reply is marked complete.
-/// For a scan of changes it is not, because the writes made during the scan still have to be sent from the in-memory
-/// buffer.
+/// Replies to a feed request with the last page of a store scan. If the scan lists existing keys, the reply is marked
+/// complete. If it looks for changes, the reply is marked partial, because the writes made during the scan still have
+/// to be sent from the in-memory buffer.
 fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
     if is_planted(Planted::WatermarkAtScanEnd) {
         (position.tail, position.watermark) = (cx.state.feeds.tail.end(), serve::watermark(cx));

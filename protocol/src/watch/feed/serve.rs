@@ -88,7 +88,7 @@ pub(super) enum FeedPosition {
 
 kinds!(FeedPosition: Tail(position) = 1, Scan(position) = 2);
 
-/// The notifications of a reply, up to the size that the request allows.
+/// The change notifications being collected for one reply to a feed, limited to the size that the request allows.
 #[derive(Debug)]
 pub(super) struct Page {
     notifications: Vec<Notification>,
@@ -122,7 +122,8 @@ impl Feeds {
         self.lag.map_or(0, |(millis, _)| millis)
     }
 
-    /// True if [`Feeds::record`] must be called for each stored object.
+    /// True if writes are being recorded for change feeds. [`Feeds::record`] must then be called for each stored
+    /// object.
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
         self.active_until.is_some()
@@ -156,8 +157,8 @@ impl Feeds {
         wait.into_iter().chain(self.lag.map(|(_, until)| until)).min()
     }
 
-    /// True if the shard has capacity for another waiting feed request. New feeds get a lower limit. This reserves
-    /// capacity for established feeds, so that their next request is not refused.
+    /// True if the shard has capacity for another waiting feed request. The limit is lower for requests that start a
+    /// new feed. The difference is reserved for established feeds, so that their next request is not refused.
     fn has_capacity(&self, filter: &FeedFilter) -> bool {
         let bytes_max =
             if filter.start == FeedStart::Now { FEED_WAITING_BYTES_MAX / 8 * 7 } else { FEED_WAITING_BYTES_MAX };
@@ -260,9 +261,9 @@ fn durable_bound(cx: &Context<'_>) -> Hlc {
     if is_planted(Planted::WatermarkNotDurable) { cx.now.wall } else { cx.state.clock.bound() }
 }
 
-/// True if the shard should persist a new upper limit for its clock's timestamps. The progress time (watermark)
-/// reported to feeds cannot exceed the persisted limit, so it goes stale when that limit is old. Always false while the
-/// disk accepts no writes.
+/// True if the shard should persist a new upper limit for its clock's timestamps, because the persisted limit is too
+/// far in the past. The progress time (watermark) reported to feeds cannot exceed that limit, and would stop advancing.
+/// Always false while the disk accepts no writes.
 fn lacks_bound(cx: &Context<'_>) -> bool {
     let is_stale = durable_bound(cx).plus(FEED_WATERMARK_STALE_AFTER) < cx.now.wall;
     is_stale && cx.state.durability.check_append(false).is_ok()
@@ -373,7 +374,8 @@ impl Page {
         Page { notifications: Vec::new(), bytes_left: (filter.bytes_max as usize).clamp(1, FEED_REPLY_BYTES_MAX) }
     }
 
-    /// Adds a notification. Returns false if the page was full.
+    /// Adds a change notification for `key` to this reply. Returns false, and adds nothing, if the reply is already
+    /// full.
     pub(super) fn add(&mut self, key: &ObjectKey, digest: u64) -> bool {
         let has_space = 0 < self.bytes_left;
         if has_space {

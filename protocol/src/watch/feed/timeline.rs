@@ -25,8 +25,8 @@ pub(crate) struct Timeline {
     time: Hlc,
     /// Samples of (time, last durable log record at that time), oldest first. Older samples are spaced further apart.
     samples: Vec<(Hlc, Lsn)>,
-    /// The time and epoch at which this index from times to log positions began. It has no information about earlier
-    /// times.
+    /// The time and epoch at which the shard began to record which log position belongs to which time. No position is
+    /// known for earlier times.
     begun: Watermark,
     /// For each virtual node, the last time that objects entered it without a log record, as in a bulk fill.
     filled: BTreeMap<VNode, Watermark>,
@@ -118,11 +118,11 @@ impl Timeline {
         self.filled.extend(vnodes.map(|vnode| (vnode, Watermark { epoch, time: self.time })));
     }
 
-    /// Updates the index from times to log positions for a new cluster view. Call [`Timeline::advance`] first.
+    /// Updates this index for a new cluster view. Call [`Timeline::advance`] first.
     ///
-    /// Some virtual nodes are marked as changed without log records, so that feeds read them in full. This applies if
-    /// this node becomes a replica of the virtual node. It also applies if the number of replicas shrinks, because a
-    /// version that only a minority had may then be on a majority.
+    /// Feeds must read some virtual nodes in full after the change, because the log does not show everything that is
+    /// new in them. The index marks a virtual node in this way if this node becomes one of its replicas. It also does
+    /// so if the number of replicas shrinks, because a version that only a minority had may then be on a majority.
     pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: impl Iterator<Item = VNode>) {
         self.created.retain(|name, _| view.keyspace(name.as_bytes()).is_some());
         for keyspace in &view.keyspaces {
@@ -144,10 +144,10 @@ impl Timeline {
         self.created.get(keyspace).is_some_and(|created| epoch < *created)
     }
 
-    /// Returns the log position from which to read in order to find all objects that arrived in `vnode` after the time
-    /// `watermark`. Returns `None` if no such position is known.
+    /// Returns a log position that precedes all objects that arrived in `vnode` after the time `watermark`. Returns
+    /// `None` if no such position is known.
     ///
-    /// That time may come from another member's clock, so the lookup goes back by an extra [`FEED_OVERLAP`].
+    /// `watermark` may come from another member's clock, so the lookup goes back by an extra [`FEED_OVERLAP`].
     pub(super) fn record_before(&self, vnode: VNode, watermark: Watermark) -> Option<Lsn> {
         let time = watermark.time.minus(FEED_OVERLAP);
         let is_later = |mark: &Watermark| watermark.epoch < mark.epoch || time <= mark.time;

@@ -33,8 +33,8 @@ pub(super) struct WatchedKey {
 #[derive(Clone, Copy, Debug)]
 struct ReplicaState {
     shard: PeerShard,
-    /// This replica's latest change notification, if the key has not been read since. It holds the reported digest, and
-    /// the ID of the last request that was sent before the notification arrived.
+    /// This replica's latest change notification, until a read of the key resolves it. The pair holds the reported
+    /// digest, and the ID of the last request that was sent before the notification arrived.
     unread: Option<(u64, FollowerRequestId)>,
     failures: Option<Failures>,
 }
@@ -42,10 +42,11 @@ struct ReplicaState {
 #[derive(Clone, Copy, Debug)]
 struct Read {
     id: FollowerRequestId,
-    /// The replica at which the key is being read, and whose change notification the read resolves.
+    /// The replica at which the key is being read. A successful read resolves this replica's change notification.
     replica: PeerShard,
     asked_at: Instant,
-    /// The number of consecutive earlier reads that were abandoned for another replica because they were slow.
+    /// The number of consecutive earlier reads of this key that were too slow, and were each replaced by a read at
+    /// another replica.
     replaced: u32,
 }
 
@@ -116,8 +117,9 @@ impl WatchedKey {
         Some(wanted_at.max(free_at).max(retry_at(replica.failures)))
     }
 
-    /// Starts the read `id`, and returns the replica to send it to: the one with the fewest failures among those where
-    /// a read is due. The result of any earlier read still in progress will be ignored.
+    /// Starts a read of this key with the request ID `id`, and returns the replica to send it to. Among the replicas at
+    /// which a read is due, it picks the one with the fewest failures. The result of any earlier read still in progress
+    /// will be ignored.
     pub(super) fn begin_read(
         &mut self,
         id: FollowerRequestId,
@@ -138,7 +140,8 @@ impl WatchedKey {
         Some(if is_anywhere { self.replicas[id.0 as usize % self.replicas.len()].shard } else { replica })
     }
 
-    /// Handles the result of the read `id`. Returns `None` if it is ignored.
+    /// Handles the result of the read `id` of this key. Returns `None` if the result is ignored, because a later read
+    /// has superseded it or it would bring back an expired value.
     pub(super) fn end_read(
         &mut self,
         id: FollowerRequestId,
@@ -181,8 +184,8 @@ impl WatchedKey {
         self.drop_known_notifications();
     }
 
-    /// If too many replicas are down (according to `is_down`) for the rest to form a majority, returns one of the
-    /// failing replicas.
+    /// Checks whether the watch of this key is stalled, meaning that the working replicas are too few for a majority.
+    /// If so, returns one of the replicas that are down according to `is_down`.
     pub(super) fn stalled_by(&self, streams: &Streams, is_down: impl Fn(&Failures) -> bool) -> Option<NodeId> {
         let mut down = self.replicas.iter().filter(|replica| replica.all_failures(streams).any(|all| is_down(&all)));
         down.nth(self.replicas.len().checked_sub(self.majority())?).map(|replica| replica.shard.node)

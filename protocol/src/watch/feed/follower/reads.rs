@@ -16,13 +16,14 @@ use crate::wire::DataAnswer;
 
 #[derive(Debug)]
 pub(super) struct Reads {
-    /// For each key, the change notifications that still require a read of the key. A key has at most two from each
-    /// stream (the sequence of replies from one shard).
+    /// For each key, the change notifications that still require a read of the key. A key has at most two notifications
+    /// from each stream (the sequence of replies from one shard).
     notices: BTreeMap<ObjectKey, Vec<Notice>>,
     queues: BTreeMap<StreamId, ReadQueue>,
     /// The reads that await a reply, including those whose result will be discarded.
     in_progress: BTreeMap<FollowerRequestId, KeyRead>,
-    /// Reads with an ID up to and including this one count as slow, so another replica may be read concurrently.
+    /// The ID of the latest read that counts as slow; all earlier reads count as slow too. While a slow read is in
+    /// progress, its key may also be read at another replica.
     slow_upto: FollowerRequestId,
     /// A cache of the last accepted state of recently read keys: the digest of the stored state, and the digest of its
     /// live values.
@@ -47,7 +48,7 @@ struct Notice {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum NoticeStage {
-    /// The key is waiting in the stream's read queue.
+    /// The changed key is queued to be read at the shard that reported it.
     Queued,
     /// The notification is waiting for another read of the same key to finish.
     Parked,
@@ -75,8 +76,8 @@ struct KeyRead {
 pub(super) struct AcceptedKey {
     pub(super) key: ObjectKey,
     pub(super) is_event: bool,
-    /// The change notifications that this read resolves. Each is identified by the stream (of one shard's replies) and
-    /// the number of the reply that contained it.
+    /// The change notifications that this read resolves. Each pair identifies the shard reply that contained a
+    /// notification: the stream that the reply belongs to, and the reply's sequence number.
     pub(super) covered: Vec<(StreamId, u64)>,
 }
 
@@ -217,7 +218,7 @@ impl Reads {
         (self.states, self.order) = Default::default();
     }
 
-    /// The oldest read that does not count as slow yet.
+    /// Returns the oldest key read in progress that has not been marked as slow.
     fn first_quick(&self) -> Option<(FollowerRequestId, &KeyRead)> {
         self.in_progress.range(FollowerRequestId(self.slow_upto.0 + 1)..).next().map(|(id, read)| (*id, read))
     }

@@ -25,19 +25,22 @@ pub(super) struct StreamId {
 pub(super) struct FeedStream {
     /// The number of shards of the node.
     pub(super) shards: NonZeroU16,
-    /// The feed's position in this shard's changes after the last reply received. The next request continues from here.
+    /// The feed's position in this shard's changes, as of the last reply received. The next request continues from
+    /// here.
     pub(super) ahead: StreamPlace,
-    /// The feed's position in this shard's changes up to which every reported key has been read.
+    /// The feed's position in this shard's changes, counting only fully processed replies. Every changed key reported
+    /// before this position has been read.
     pub(super) done: StreamPlace,
-    /// The shard's replies that have been received but not yet fully processed, oldest first. They span the feed
-    /// positions from `done` to `ahead`.
+    /// The replies from this shard that the feed has received but not fully processed, oldest first. They cover the
+    /// changes between the positions `done` and `ahead`.
     batches: VecDeque<ReplyBatch>,
     last_batch: u64,
     /// The memory, in bytes, of the notifications whose keys have not been read yet.
     open_bytes: usize,
     /// The request in progress, and when it was sent.
     pub(super) asked: Option<(FollowerRequestId, Instant)>,
-    /// True if the shard has sent all its changes at least once in this epoch.
+    /// True if the feed has caught up with this shard's changes at least once in this epoch. Until then, requests ask
+    /// the shard to answer without waiting for new changes.
     pub(super) is_answered: bool,
     /// The time as of which the feed is up to date with this shard: every change that the shard had stored by then has
     /// been read. It is valid only in the current epoch, and only while no ring change is in progress.
@@ -81,9 +84,9 @@ impl FeedStream {
 
     /// Rewinds this shard's stream of changes to the point up to which all changed keys have been read.
     ///
-    /// After a ring change `keeps_position` must be false. The stream then drops the shard's opaque resume position,
-    /// and resumes from a time (its watermark). A scan that continued at the old position would miss the virtual nodes
-    /// that the shard has gained.
+    /// After a ring change `keeps_position` must be false. The stream then discards the shard's opaque resume position,
+    /// and resumes from a time (its watermark) instead. The old position may belong to an unfinished store scan, and
+    /// continuing that scan would miss the virtual nodes that the shard has gained.
     pub(super) fn rewind(&mut self, keeps_position: bool) {
         let mut stream = FeedStream::new(self.shards, self.done.watermark);
         if keeps_position {
@@ -92,14 +95,16 @@ impl FeedStream {
         *self = FeedStream { failures: self.failures, ..stream };
     }
 
-    /// True if the stream may send its next request. `reply_bytes` is the maximum size of a reply, and also limits the
-    /// backlog of unread notifications.
+    /// True if the feed may send its next request to this shard. `reply_bytes` is the maximum size of a reply. No
+    /// request is sent while the notifications with unread keys take that many bytes or more.
     pub(super) fn is_ready(&self, reply_bytes: usize) -> bool {
         self.asked.is_none() && !self.ahead.is_end && self.open_bytes < reply_bytes
     }
 
-    /// Records a shard's reply to the feed, and returns the sequence number given to it. `asked_at` is the time of the
-    /// request. Pass it only if the reply may advance `caught_up`, the time as of which the stream is up to date.
+    /// Records a reply that the feed has received from this shard, and returns the reply's sequence number.
+    ///
+    /// `asked_at` is the time at which the request was sent. Once a complete reply is processed, the feed counts as up
+    /// to date with the shard as of that time (`caught_up`). Pass `None` if the reply must not have that effect.
     pub(super) fn add_reply(
         &mut self,
         reply: &ChangesReply,
@@ -132,7 +137,8 @@ impl FeedStream {
         self.open_bytes += cost;
     }
 
-    /// Records that the key of one notification in the reply batch `number` has been read.
+    /// Records that the key of one change notification has been read. `number` is the sequence number of the reply that
+    /// contained the notification, and `cost` is the notification's memory in bytes.
     pub(super) fn close(&mut self, number: u64, cost: usize) {
         let Ok(index) = self.batches.binary_search_by_key(&number, |batch| batch.number) else { return };
         self.batches[index].open -= 1;
@@ -142,8 +148,8 @@ impl FeedStream {
         }
     }
 
-    /// Marks the oldest replies as processed, as far as all their changed keys have been read, and advances `done` past
-    /// them. Returns true if there were any such replies.
+    /// Advances `done` past the oldest replies whose changed keys have all been read, and removes these replies. Stops
+    /// at the first reply with an unread key. Returns true if any reply was removed.
     pub(super) fn advance(&mut self) -> bool {
         let count = self.batches.iter().take_while(|batch| batch.open == 0).count();
         for batch in self.batches.drain(..count) {
