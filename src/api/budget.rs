@@ -2,20 +2,21 @@
 //!
 //! | Pool | Holds | If it is full |
 //! |---|---|---|
-//! | requests | the head and the task of each request | the request is refused |
-//! | values | bodies as they arrive; operations, results and answers | a body is refused; the others wait |
-//! | reserve | the shortfall of one request that waits for the values pool | the next one waits |
+//! | requests | the headers and the async task of each request | the request is refused |
+//! | values | request bodies; operations, results and responses | a body is refused; other uses wait |
+//! | reserve | what one request at a time cannot get from the values pool | other such requests wait |
 //!
 //! Invariants:
 //! 1. Memory that a request holds across an `await` is counted. Temporary copies made by a parser or an encoder are
-//!    not. The port has one thread, so they exist only once, and are part of the process's fixed memory.
-//! 2. A request body never waits for memory. HTTP/2 would buffer it meanwhile, and it would use up the connection's
-//!    flow-control window, stalling the bodies that already have memory.
+//!    not. The HTTP port has one thread, so only one request at a time has such copies. They count as part of the
+//!    process's fixed memory.
+//! 2. A request body never waits for memory. HTTP/2 would buffer a waiting body, which would use up the connection's
+//!    flow-control window. That would stall the other bodies on the connection, even those that already have memory.
 //! 3. The request that holds the reserve never waits for memory. This prevents a deadlock: batches grow while they run,
 //!    so they could each hold a part of the values pool and wait for each other.
 //!
-//! Before a request is refused, and while it waits, slow clients that hold the memory are disconnected: see
-//! [`Transfers`].
+//! When a request lacks memory, slow clients that hold memory are disconnected to free it. This happens before the
+//! request is refused, and while it waits: see [`Transfers`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,7 +60,8 @@ pub(super) struct Reservation {
     reserve: Option<OwnedSemaphorePermit>,
 }
 
-/// Memory that is held until a client has received an answer. It counts against the budget until this is dropped.
+/// A guard for the memory of a response that its client has not received yet. The memory counts against the budget
+/// until the guard is dropped.
 pub(super) struct ClientHold {
     _permits: [Option<OwnedSemaphorePermit>; 2],
     _transfers: [Option<UnderWay>; 2],
@@ -81,8 +83,9 @@ impl Budget {
         self.take(Pool::Requests, API_REQUEST_BYTES + path + headers.sum::<usize>()).await
     }
 
-    /// Takes `bytes` from a memory pool without queueing behind other requests. If the pool is short, disconnects slow
-    /// clients to free memory, or fails as busy.
+    /// Takes `bytes` bytes from `pool` without joining the queue of requests that wait for memory. If `pool` has too
+    /// little free memory, disconnects slow clients to free some. Returns a "busy" error if that does not free enough
+    /// in time.
     pub(super) async fn take(&self, pool: Pool, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
         if let Some(permit) = self.try_take(pool, bytes) {
             return Ok(permit);
@@ -111,7 +114,8 @@ impl Budget {
         self.0.transfers.begin(head.extensions.get().cloned().unwrap_or_default(), pool, bytes)
     }
 
-    /// Keeps `share`, the memory reserved when the request was admitted, until its response has been sent.
+    /// Returns a guard that keeps `share` reserved until the response has been sent. `share` is the memory that `admit`
+    /// reserved for the request's headers and task.
     pub(super) fn hold_for_client(&self, head: &Parts, share: OwnedSemaphorePermit) -> ClientHold {
         let transfer = self.transfer(head, Pool::Requests, share.num_permits());
         ClientHold { _permits: [Some(share), None], _transfers: [Some(transfer), None] }
@@ -146,8 +150,8 @@ impl Reservation {
         if self.try_add(bytes) { Ok(()) } else { Err(busy()) }
     }
 
-    /// Reserves `bytes` more from the shared values pool. Never uses the fallback reserve, and does not queue behind
-    /// other requests.
+    /// Reserves `bytes` more bytes for this request from the memory pool for values, which all requests share. Unlike
+    /// `add`, it never uses the fallback pool, and does not join the queue of requests that wait for memory.
     pub(super) async fn add_shared(&mut self, bytes: usize) -> Result<(), Problem> {
         self.values.merge(self.budget.take(Pool::Values, bytes).await?);
         self.used += bytes;

@@ -55,8 +55,10 @@ impl Clients {
         client.get_or_try_init(connect).await.cloned()
     }
 
-    /// Returns the cached client of a user. Evicts the clients of users that are no longer in `access`, which closes
-    /// their connections. Evicts all clients when the certificate authorities change, because the node then has a new
+    /// Returns the cache entry that holds the client of the user `principal`, creating an empty entry if there is none.
+    ///
+    /// It first drops outdated clients, which closes their connections. A client is outdated if its user is missing
+    /// from `access`. All clients are outdated when the certificate authorities change, because the node then has a new
     /// certificate.
     fn of(&self, principal: Principal, access: &Access) -> Arc<OnceCell<Client>> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,9 +1,9 @@
 //! Runs the operations of one REST or gRPC request on the node, within the memory budget. The two protocols differ only
 //! in how they encode results.
 //!
-//! The size of a value is unknown until it arrives, so reads are optimistic. If a read's result does not fit into the
-//! budget, it is dropped. The request then waits for that much memory, and repeats the read. A write cannot be
-//! repeated, so it reserves the memory for its result first.
+//! The size of a value is unknown until it arrives, so a read starts without reserving memory for its result. If the
+//! result does not fit into the budget, the request drops it, waits for that much memory, and repeats the read. A write
+//! cannot be repeated, so it reserves the memory for its result first.
 
 use std::time::Duration;
 
@@ -76,8 +76,8 @@ impl Execution {
         }
     }
 
-    /// Fetches one page of keys and encodes it with `encode`, which returns the encoded bytes and an extra value. The
-    /// bytes are charged to the request's memory reservation.
+    /// Lists one page of keys, and returns what `encode` makes of it: the encoded bytes, and any other value that the
+    /// caller needs from the page. The bytes are charged to the request's memory reservation.
     pub(super) async fn list<T>(
         &mut self,
         wanted: &KeysWanted,
@@ -117,8 +117,8 @@ impl Execution {
         results
     }
 
-    /// Runs the operations once. Returns their results, and the index and size of each result that was dropped because
-    /// it exceeded the memory budget.
+    /// Runs `operations` without repeating any, and drops each result that does not fit into the memory budget. Returns
+    /// two lists: the results of all operations, and the index and size in bytes of each dropped result.
     async fn attempt(
         &mut self,
         operations: Vec<Operation>,
@@ -178,7 +178,8 @@ impl BatchAnswer {
         self.operations * API_OPERATION_BYTES + self.pieces.iter().map(Vec::capacity).sum::<usize>()
     }
 
-    /// Overwrites the first bytes of the answer.
+    /// Overwrites the first bytes of the response. gRPC uses this to fill in the length prefix once the length is
+    /// known.
     pub(super) fn set_beginning(&mut self, beginning: &[u8]) {
         self.pieces[0][..beginning.len()].copy_from_slice(beginning);
     }

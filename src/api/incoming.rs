@@ -59,8 +59,10 @@ impl Incoming {
         self.read_announced(rest, head, bytes_max, |_| length).await
     }
 
-    /// Reads the whole request body, and fails if it is too large or too slow. The callback `announced` receives the
-    /// bytes read so far, and returns the body's expected length if it is known.
+    /// Reads the whole request body. Fails if it exceeds `bytes_max` bytes or arrives too slowly.
+    ///
+    /// The callback `announced` lets an oversized body be refused early. It receives the bytes read so far, and returns
+    /// the body's total length if that is already known.
     pub(super) async fn read_announced(
         &mut self,
         rest: &Rest,

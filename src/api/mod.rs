@@ -54,7 +54,8 @@ pub(crate) use totals::RestTotals;
 pub(crate) struct RestPort {
     /// Keeps the port open. Dropping this sender closes the port.
     is_open: watch::Sender<()>,
-    /// A channel that carries no messages, and disconnects once all requests have been answered.
+    /// Signals the end of a shutdown. The channel carries no messages, and disconnects once all requests have been
+    /// answered.
     ended: flume::Receiver<()>,
 }
 
@@ -66,8 +67,8 @@ pub(crate) struct Patience {
     pub(crate) head: Duration,
     /// The time allowed for a request's body to arrive, counted from the end of its headers.
     pub(crate) body: Duration,
-    /// The shorter timeout for transferring a request or response body, which applies when other requests need the
-    /// body's memory.
+    /// How long a request or response body may be in transit before its client can be disconnected to free memory. This
+    /// short timeout applies only while other requests need that memory.
     pub(crate) in_need: Duration,
 }
 
@@ -246,9 +247,10 @@ impl Rest {
         })
     }
 
-    /// Adds detail to an "unknown keyspace" error. The node also returns that error if the keyspace exists but the user
-    /// may not access it; the result then names the missing right. Otherwise the result lists the keyspaces that the
-    /// user can read.
+    /// Makes an "unknown keyspace" error more helpful, and returns other errors unchanged.
+    ///
+    /// The node reports "unknown keyspace" in two cases. If the keyspace exists but the user may not access it, the
+    /// returned error names the missing right. Otherwise the returned error lists the keyspaces that the user can read.
     fn explain(&self, problem: Problem, head: &Parts, action: GuardedAction<'_>) -> Problem {
         let (GuardedAction::Read(keyspace) | GuardedAction::Write(keyspace)) = action else { return problem };
         let (true, Some(caller)) = (problem.is_unknown_keyspace(), head.extensions.get::<Caller>()) else {
@@ -269,7 +271,8 @@ fn principal_of(head: &Parts) -> Principal {
     head.extensions.get::<Caller>().and_then(|caller| caller.principal).unwrap_or_default()
 }
 
-/// Answers `OPTIONS`, or refuses a method that is not in `allowed`.
+/// Handles an HTTP method that the route does not implement. Responds to `OPTIONS` with the list of methods in
+/// `allowed`, and refuses any other method.
 fn other_method(method: &Method, allowed: &'static str) -> Result<Response, Problem> {
     let allow = [(header::ALLOW, allowed)];
     if method == Method::OPTIONS {

@@ -90,8 +90,8 @@ impl HttpBody for Pieces {
         self.pieces.iter().all(Bytes::is_empty) && self.trailers.is_none()
     }
 
-    /// Reports the exact size only if there are no trailers. With a `Content-Length`, some proxies would end the
-    /// response before its trailers.
+    /// Reports the exact size of the body only if the body has no trailers. An exact size becomes a `Content-Length`
+    /// header, and some proxies would then end the response before its trailers.
     fn size_hint(&self) -> SizeHint {
         match self.trailers {
             Some(_) => SizeHint::new(),

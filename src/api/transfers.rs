@@ -1,7 +1,7 @@
 //! Tracks the request and response bodies in transit to or from HTTP clients, and the memory that they hold.
 //!
-//! Slow transfers continue as long as memory is available. When another request needs memory, the connections whose
-//! slow transfers hold the most are closed first.
+//! A slow transfer may continue as long as memory is available. When another request lacks memory, connections with
+//! slow transfers are closed, starting with the connection that holds the most memory.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

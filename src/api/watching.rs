@@ -1,8 +1,11 @@
 //! Runs watches (of specific keys) and change feeds (of a key prefix) for REST and gRPC, within a shared memory limit.
 //!
-//! Each response stream gets its events from a *follower*: a watch or feed of the Rust client library that runs inside
-//! this node. The follower logs in as the request's user, and connects to the client ports of the cluster's members.
-//! Each stream runs in its own task, which drops the follower after a timeout if the HTTP client stops reading.
+//! Each response stream gets its events from a watch or feed of the Rust client library, which runs inside this node.
+//! The code calls that watch or feed a *follower*. It logs in as the request's user, and connects to the client ports
+//! of the cluster's members.
+//!
+//! Each stream runs in its own async task. If the HTTP client stops reading, the task drops the follower after a
+//! timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +117,8 @@ impl Subscription {
         })
     }
 
-    /// Sets how long the later requests of a watch of keys wait at the replicas; see [`Watch::set_wait`].
+    /// Sets the long-poll timeout of a watch of specific keys: how long each later request waits at a replica for a
+    /// change. Has no effect on a feed. See [`Watch::set_wait`].
     pub(super) fn set_wait(&mut self, wait: Duration) {
         if let UpdateSource::Keys(watch) = &mut self.source {
             watch.set_wait(wait);

@@ -1,7 +1,8 @@
-//! The audit log: refused logins, and admin commands with their users. Its lines have the target `audit`.
+//! The audit log: refused logins, and admin commands with the users who sent them. Its lines have the log target
+//! `audit`.
 //!
-//! No line contains a password, a key or a value. Unknown user names are omitted, because people type passwords into
-//! the wrong field.
+//! No line contains a password, a key or a value. A user name that does not exist is omitted too, because it may be a
+//! password that was typed into the wrong field.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};

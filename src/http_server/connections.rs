@@ -1,10 +1,10 @@
-//! Accepts, serves and closes the connections of an HTTP port. A full port accepts a new connection and evicts an
-//! existing one, so that a flood of connections cannot lock out a health probe.
+//! Accepts, serves and closes the connections of an HTTP port. A port that is at its connection limit still accepts a
+//! new connection, and evicts an existing one. A flood of connections therefore cannot lock out a health probe.
 //!
-//! Other ports limit only their *pending* connections, which have not finished the handshake. HTTP has no handshake
-//! that identifies a client, so all its connections count as pending, even idle ones. At the limit,
-//! [`PendingConnections`] selects one to evict. An evicted connection still gets the response to its current request,
-//! unless too many evicted connections are already waiting for theirs.
+//! The node's other ports limit only their *pending* connections, which have not finished the handshake. HTTP has no
+//! handshake that identifies a client, so every HTTP connection counts as pending, even an idle one. At the limit,
+//! [`PendingConnections`] selects the connection to evict. An evicted connection stays open until its current request
+//! is answered, unless too many evicted connections are already open.
 //!
 //! The first byte of a connection shows whether it uses TLS. An incomplete TLS handshake has the same limits as an
 //! incomplete request.
@@ -166,8 +166,8 @@ async fn accept(listeners: &[Listener]) -> io::Result<Accepted> {
 }
 
 impl Accepted {
-    /// The IP address under which the connection counts towards the connection limits. The admin socket uses an address
-    /// that no TCP connection has, so that a flood from localhost cannot lock out the operator.
+    /// The source IP address by which the connection limits group this connection. A connection to the Unix admin
+    /// socket gets an address that no TCP connection has, so that a flood from localhost cannot lock out the operator.
     fn address(&self) -> IpAddr {
         match self {
             Accepted::Tcp(_, from) => from.ip(),

@@ -127,8 +127,8 @@ impl HttpEntrance {
         Ok(caller)
     }
 
-    /// Identifies the caller of a health probe, or returns `None`. The probe is answered in either case. Wrong
-    /// credentials are logged as a refused login, but missing ones are not, because probes need no login.
+    /// Authenticates a health probe. Returns `None` if that fails; the probe is answered anyway. Wrong credentials are
+    /// logged as a refused login. Missing credentials are not logged, because probes need no login.
     pub(crate) fn admit_probe(&self, head: &Parts) -> Option<Caller> {
         let has_login = credentials(&head.headers).is_some();
         if has_login { self.admit(head).ok() } else { self.identify(head).ok() }

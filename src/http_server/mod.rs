@@ -32,8 +32,8 @@ pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, USERS_PAT
 /// The limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ListenerLimits {
-    /// Limits the number of open connections, including idle ones. Evicted connections that still wait for their last
-    /// response are counted separately, against a limit of the same size.
+    /// Limits the number of open connections, including idle ones. An evicted connection may stay open until its last
+    /// response is sent. Such connections do not count here, and have a separate limit of the same size.
     pub(crate) pending_connections: PendingLimits,
     /// The time allowed for receiving a request's headers, measured from the start of the connection or from its
     /// previous response.

@@ -1,8 +1,10 @@
-//! Counts the bytes of one HTTP connection, and limits how many it reads in one turn, that is, each time it is polled.
+//! Counts the bytes of one HTTP connection, and limits how many it reads each time it is polled. The code calls one
+//! poll a turn.
 //!
-//! The HTTP/2 library buffers all received data, up to the flow-control window, before a request handler can count it
-//! against the memory budget. To bound that memory, a connection yields after reading [`HTTP_TURN_BYTES`]. Further data
-//! stays in the kernel until the handlers have consumed or dropped the bytes already read.
+//! The HTTP/2 library buffers all received data, up to the flow-control window, before a request handler can count that
+//! data against the memory budget. To bound this uncounted memory, a connection yields after reading
+//! [`HTTP_TURN_BYTES`]. Further data stays in the kernel until the handlers have consumed or dropped the bytes already
+//! read.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -27,7 +29,7 @@ pub(super) struct Metered<S> {
 }
 
 impl Traffic {
-    /// Polls an HTTP connection once, after resetting the count of bytes that it has read in the current poll.
+    /// Polls an HTTP connection once, and allows it to read another `HTTP_TURN_BYTES` bytes during that poll.
     pub(super) fn poll_turn<F: Future>(&self, connection: Pin<&mut F>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.read_in_turn.store(0, Ordering::Relaxed);
         connection.poll(cx)

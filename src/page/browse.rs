@@ -46,13 +46,13 @@ pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Valu
     set_bytes(json!({ "values": found.values.iter().map(value_json).collect::<Vec<_>>() }), "key", key)
 }
 
-/// Returns a hash that identifies a value. The admin port's responses need it, because they may contain only the first
-/// bytes of each value.
+/// Returns a hash that identifies a value. The admin port's responses may contain only the first bytes of each value.
+/// They include this hash, so that a client that has the whole value can find it in the response.
 pub(crate) fn value_digest(value: &[u8]) -> String {
     format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
 }
 
-/// Returns the first `bytes` bytes of a value at most. UTF-8 text is truncated at a character boundary.
+/// Returns a prefix of a value, at most `bytes` bytes long. UTF-8 text is truncated at a character boundary.
 fn beginning(value: &[u8], bytes: usize) -> &[u8] {
     &value[..str::from_utf8(value).map_or(bytes.min(value.len()), |text| text.floor_char_boundary(bytes))]
 }

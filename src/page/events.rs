@@ -1,6 +1,6 @@
-//! Recent events: nodes that went away or came back, and jobs that ended.
+//! Recent events: nodes that became unreachable or reachable again, and jobs that ended.
 //!
-//! Events are derived from the differences between two samples of the node's state. No component reports them.
+//! No component reports these events. This module derives them by comparing consecutive samples of the node's state.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,9 @@
-//! The page at `/` of the admin port, and `/overview`, the data source of the page and of `rondo top`.
+//! The web page at `/` of the admin port, and the `/overview` endpoint, which supplies the data for that page and for
+//! `rondo top`.
 //!
 //! The page is one self-contained document: `page.html` is its structure, `page.css` its style, and the scripts in
-//! [`SCRIPTS`] draw into it. The node stores the last minutes in its [`Memory`], so that a newly opened page shows
-//! them.
+//! [`SCRIPTS`] draw into it. The node keeps the load samples and events of the last minutes in [`Memory`], so that a
+//! newly opened page can show them.
 
 mod browse;
 mod events;
@@ -67,7 +68,8 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    /// Takes a sample of the node. Call it every [`crate::limits::HISTORY_INTERVAL`].
+    /// Adds a sample of the node's load to the history, and records any new events. Call it every
+    /// [`crate::limits::HISTORY_INTERVAL`].
     pub(crate) fn look(&mut self, status: &NodeStatus, jobs: &Jobs) {
         self.history.look(Instant::now(), status, &shard_threads());
         self.events.look(status, &jobs.to_json());

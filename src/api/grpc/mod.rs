@@ -123,8 +123,8 @@ impl Services {
         }
     }
 
-    /// Calls a streaming method, which stays open for as long as its client wants. Reserves `bytes` of the memory
-    /// budget for that time.
+    /// Calls a streaming gRPC method. The stream stays open for as long as the client wants, and `bytes` bytes of the
+    /// memory budget stay reserved until it ends.
     async fn open_stream(&self, rest: &Rest, head: &Parts, body: Body, bytes: usize) -> Result<Response, Problem> {
         let mut space = rest.budget.reservation();
         // Use only the shared pool. A long-lived stream might never give the fallback reserve back.
@@ -147,8 +147,9 @@ pub(super) fn is_for_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Returns the HTTP status and reason with which to reject a request that is not a valid gRPC call, such as one over
-/// HTTP/1. Such a request must not be executed, because its client could not read the outcome.
+/// Checks that a request is a valid gRPC call; a request over HTTP/1, for example, is not. For an invalid request,
+/// returns the HTTP status and the reason to reject it with. Such a request must not be executed, because its client
+/// could not read the outcome.
 fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
     let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     if head.version < Version::HTTP_2 {

@@ -15,8 +15,9 @@ use tokio::sync::mpsc;
 use crate::api::{Incoming, Rest};
 use crate::limits::GRPC_REFLECTION_BYTES_MAX;
 
-/// Wraps the request body of a reflection call, so that it ends at the byte limit or when the node stops. The service
-/// then finishes the call, and client tools start a new one.
+/// Wraps the request body of a gRPC reflection call. The wrapped body ends when the call has received
+/// `GRPC_REFLECTION_BYTES_MAX` bytes, or when the node stops. The reflection service then finishes the call, and client
+/// tools start a new one.
 pub(super) fn questions(rest: &Arc<Rest>, mut body: Incoming) -> Body {
     let ((sender, mut receiver), rest) = (mpsc::unbounded_channel(), Arc::clone(rest));
     tokio::spawn(async move {

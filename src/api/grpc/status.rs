@@ -12,8 +12,8 @@ use crate::api::Problem;
 
 /// The metadata key that reports whether a failed write may still have taken effect. Its value is `no` or `perhaps`.
 const CHANGED: &str = "rondo-changed";
-/// The header that overrides the backoff of a client's retry policy; a negative value forbids a retry. The node only
-/// sends negative values, because it knows no better backoff than the client.
+/// The header with which a gRPC server overrides the retry backoff of its client. A negative value forbids a retry. The
+/// node sends only negative values, because it cannot choose a better backoff than the client does.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
 impl Problem {

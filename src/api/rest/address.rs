@@ -26,7 +26,8 @@ pub(super) struct Parameters {
     pub(super) wait: Option<Duration>,
 }
 
-/// Parses keyspace and key from the path after `/v1/kv/`. There is no key if no slash follows the keyspace.
+/// Parses the part of a URL path after `/v1/kv/` into a keyspace and a key. The key is `None` if the path ends with the
+/// keyspace, without a trailing slash.
 pub(super) fn parse_path(path: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), Problem> {
     let decode = |text: &str| {
         percent_decode(text)

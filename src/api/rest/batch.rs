@@ -104,7 +104,8 @@ impl<'de> Visitor<'de> for Operations {
     }
 }
 
-/// Requires `application/json`, which a web page cannot send across origins without a CORS preflight.
+/// Checks that the request's content type is `application/json`. This stops requests from foreign web pages, because a
+/// browser sends that type across origins only after a CORS preflight.
 fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     if kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {

@@ -39,7 +39,8 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     Ok((kind, body_of(head, execution.space, vec![json], None)).into_response())
 }
 
-/// Extracts the listing parameters from the query, and returns the remaining query unchanged.
+/// Parses the parameters `prefix`, `count` and `cursor` of a key listing from the query string. Also returns the query
+/// string without those three parameters.
 fn parse(query: &str) -> Result<(KeysWanted, String), Problem> {
     let (mut wanted, mut seen, mut others) = (KeysWanted::new(), Vec::new(), Vec::new());
     for pair in query.split('&') {

@@ -1,8 +1,9 @@
 //! Entity tags (RFC 9110, section 8.8.3) and conditional requests.
 //!
-//! For a raw value, the tag is the key's causal context. The JSON representation also contains the receipt (quorum
-//! details), so its tag is the same context followed by a dot and a hash of the JSON. In a conditional write, both tags
-//! stand for the same state of the key.
+//! A key has two representations, each with its own tag. The tag of the raw value is the key's causal context. The JSON
+//! representation also contains quorum details, which can differ between reads. Its tag is therefore the causal
+//! context, a dot, and a hash of the JSON. A conditional write accepts either tag, because both stand for the same
+//! state of the key.
 
 use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, header};
@@ -42,7 +43,8 @@ pub(super) struct Tag {
 }
 
 impl Tag {
-    /// Returns the part of the entity tag before the dot, which identifies the key's current version.
+    /// Returns the part of the entity tag that identifies a version of the key. That is the whole tag, without the
+    /// `.HASH` suffix that the tag of a JSON response has.
     fn state(&self) -> &str {
         self.text.split_once('.').map_or(&self.text, |(state, _)| state)
     }
@@ -89,10 +91,12 @@ impl Tags {
         }
     }
 
-    /// Looks for an entity tag in this header which shows that the client has already cached the response.
+    /// Returns the entity tag in this header that shows that the client has already cached the response, if there is
+    /// one.
     ///
-    /// A tag matches if it has the same key version (`state`) and the same representation (JSON or raw bytes). The
-    /// quorum details in the JSON may differ. If the header is `*`, returns `own`, the tag of the response.
+    /// A tag matches if it names the key version `state` and the same representation: JSON if `is_json` is set,
+    /// otherwise raw bytes. The quorum details in the cached JSON may differ. If the header is `*`, returns `own`, the
+    /// tag of the response.
     pub(super) fn find(&self, state: &str, is_json: bool, own: &str) -> Option<String> {
         match self {
             Tags::Any => Some(own.to_owned()),

@@ -54,8 +54,8 @@ pub(in crate::api) async fn serve(rest: &Arc<Rest>, path: &str, head: &Parts) ->
     Ok((headers, [("x-accel-buffering", "no")], body).into_response())
 }
 
-/// Serves a long poll: waits up to `wait` until the key's entity tag is not among those in `If-None-Match`. Without
-/// that header, waits until the key exists.
+/// Serves a long poll: waits for a key to change, for at most `wait`. The key counts as changed once its entity tag
+/// differs from all tags in the `If-None-Match` header. If the request has no such header, waits until the key exists.
 pub(super) async fn await_change(
     rest: &Arc<Rest>,
     head: &Parts,
