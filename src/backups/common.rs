@@ -1,4 +1,5 @@
-//! Groups the members' backups into cluster backups by their common name.
+//! Groups the backups of individual members into cluster backups. The member backups of one cluster backup share a
+//! name.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,8 +13,8 @@ use crate::jobs::coverage::{Coverage, judge};
 /// keyspaces and misses no keys.
 const LATEST: &str = "latest";
 
-/// A cluster backup, which consists of one backup (part) per member. It includes only the parts found in one backup
-/// repository.
+/// A cluster backup, which consists of one backup per member. This value lists only the member backups that were found
+/// in one backup repository.
 pub(crate) struct CommonBackup {
     /// The name that all members' parts of this backup share: the time at which the backup was requested.
     pub(crate) name: String,
@@ -50,7 +51,8 @@ impl CommonBackup {
         named.into_iter().map(common).collect()
     }
 
-    /// Finds the cluster backup with this name. `None` if the name is that of a single node's backup.
+    /// Finds the cluster backup called `name`, which may be the alias `latest`. Returns `None` if `name` is the ID of a
+    /// single node's backup, or is unknown. Fails if no backup qualifies as `latest`.
     pub(crate) fn find(repository: &Repository, name: &str) -> Result<Option<CommonBackup>, BackupError> {
         if repository.has(name)? {
             return Ok(None);

@@ -1,5 +1,5 @@
-//! Validates the target directory of a backup. It must be outside the data directory, even after resolving symlinks and
-//! mounts, and must not disappear when the process exits.
+//! Validates the target directory of a backup. The directory must be outside the data directory, even after resolving
+//! symlinks and mounts. It also must not be a private temporary directory, which disappears when the process exits.
 
 use std::fs;
 use std::io;
@@ -40,8 +40,10 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     Ok(existing.join(to.strip_prefix(part).unwrap_or(Path::new(""))))
 }
 
-/// True if `path` is on a mount that systemd created for this service alone (`PrivateTmp`). With
-/// `PrivateTmp=disconnected`, such a mount is a plain tmpfs.
+/// True if `path` is on a temporary mount that systemd created for this service alone (`PrivateTmp`).
+///
+/// With `PrivateTmp=disconnected`, such a mount looks like any other tmpfs. So if the process runs as a service
+/// (`is_service`), a tmpfs at `/tmp` or `/var/tmp` counts as private too.
 fn is_private(path: &Path, mountinfo: &str, is_service: bool) -> bool {
     let mounts = mountinfo.lines().filter_map(|line| {
         let (mount, source) = line.split_once(" - ")?;

@@ -1,5 +1,7 @@
-//! The record of the cluster's last backups. Members exchange and merge their records, and each stores its own in a
-//! file, so the age of the last good backup survives restarts and the loss of any node.
+//! The record of when the cluster's last backups succeeded and failed.
+//!
+//! Members exchange and merge their copies of the record, and each member stores its copy in a file. The time of the
+//! last successful backup therefore survives restarts and the loss of any node.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -15,8 +17,8 @@ use crate::limits::BACKUP_CLOCK_AHEAD_MAX;
 
 /// The file's name in the data directory.
 const FILE: &str = "last-backup";
-/// The maximum length of a stored failure message, in characters. A message can name every member, and members send it
-/// to each other.
+/// The maximum length of the stored message about a failed backup, in characters. The limit is needed because the
+/// message can name every member, and is sent between members.
 const FAILURE_CHARACTERS_MAX: usize = 2000;
 
 /// The times of the cluster's last successful and last failed backups, in milliseconds since 1970. A time of 0 means
@@ -49,8 +51,8 @@ impl BackupRecord {
         BackupRecord { failed_at: unix_millis(), failed_on: member.to_owned(), failure, ..BackupRecord::default() }
     }
 
-    /// Merges `other` into this record, keeping the later value of each timestamp. Ignores timestamps far in the
-    /// future, which come from a wrong clock and would suspend the schedule.
+    /// Merges `other` into this record, keeping the later value of each timestamp. Ignores timestamps that are far
+    /// ahead of `now`. They come from a wrong clock, and would delay scheduled backups until that time.
     fn merge(&mut self, other: &BackupRecord, now: u64) {
         let valid = |time: u64| if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 };
         self.good_at = valid(self.good_at).max(valid(other.good_at));

@@ -1,8 +1,8 @@
 //! Decides which backups have expired, and removes them.
 //!
-//! All backups since the cutoff time are kept. The following are kept regardless of age: the newest cluster backup that
-//! holds every key, the newest backups of each member, and the parents of all kept backups. Backups that this process
-//! cannot read are kept too.
+//! Backups made within the retention period are kept. The following are kept regardless of age: the newest cluster
+//! backup that holds every key, the newest backups of each member, and the backups on which a kept incremental backup
+//! builds. Backups that this process cannot read are kept too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,8 +80,9 @@ fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     backups.iter().filter(stays).map(|listed| &*listed.id).chain(newest_of_members(backups)).collect()
 }
 
-/// Returns the IDs of each member's newest backups, which pruning keeps: the newest of all, the newest usable one, and
-/// the newest without data loss. Backups limited to one keyspace are considered separately for each keyspace.
+/// Returns the IDs of each member's newest backups, which pruning keeps. A member has up to three: its newest backup,
+/// its newest usable backup, and its newest usable backup that records no data loss. Backups that are limited to one
+/// keyspace get their own three for each keyspace.
 fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
     let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
     let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));

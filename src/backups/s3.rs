@@ -1,7 +1,8 @@
 //! S3-compatible object storage as a [`Bucket`].
 //!
 //! Credentials come only from the environment of the process, so they appear in no admin request, cluster topology or
-//! log. Error messages include the server's error code but not its text, which may contain the access key.
+//! log. Error messages include the server's error code. They omit the server's error text, because it may contain the
+//! access key.
 
 use std::error::Error;
 use std::fmt;
@@ -274,8 +275,8 @@ fn is_endpoint(url: &str) -> bool {
     (url.starts_with("http://") || url.starts_with("https://")) && url.parse().is_ok_and(has_host)
 }
 
-/// Checks that the environment provides S3 keys or a role. Without them, the S3 library would query the instance
-/// metadata service, which the user must explicitly allow.
+/// Checks that the environment provides S3 access keys or a role. If it provides neither, the S3 library would ask the
+/// machine's instance metadata service for credentials. That is accepted only if the user has explicitly allowed it.
 fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
     let has = |key| builder.get_config_value(&key).is_some_and(|value| !value.is_empty());
     let has_keys = has(Key::AccessKeyId) && has(Key::SecretAccessKey);

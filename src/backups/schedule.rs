@@ -1,9 +1,9 @@
 //! Runs the scheduled backups of the cluster, and prunes old backups after each successful one.
 //!
-//! Every member watches the schedule. The reachable members are ordered by name: the first starts a backup when it is
-//! due, and each later one waits [`BACKUP_TURN`] longer. Before a member starts, it merges the others' backup records,
-//! and waits if any of them is making a backup. Two members that cannot reach each other may both start one, which is
-//! harmless.
+//! Any member can start a scheduled backup. To avoid duplicates, the reachable members act in name order: the first
+//! starts a backup when it is due, and each later member waits [`BACKUP_TURN`] longer than the one before it. Before a
+//! member starts a backup, it asks the others for the times of their last backups. It also waits if one of them is
+//! making a backup. Two members that cannot reach each other may both start a backup, which is harmless.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +27,7 @@ use crate::supervisor::Lifecycle;
 struct Scheduler {
     lifecycle: Arc<Lifecycle>,
     jobs: Arc<Jobs>,
-    /// The topology epoch in which the backup schedule was last read, and that schedule.
+    /// The cached backup schedule. The first field is the topology epoch in which the schedule was read.
     schedule: (Option<u64>, Option<BackupSchedule>),
     /// The members that were reachable when this node last exchanged backup records (the times of the last backups).
     reachable: BTreeSet<NodeId>,
@@ -69,9 +69,9 @@ fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>
     answers
 }
 
-/// True if this member must postpone a scheduled backup, judging by its peers' `answers`. It waits if a peer is
-/// coordinating a backup. It also waits if its own clock (`now`) is far ahead of most peers' clocks, because it would
-/// then prune too many old backups.
+/// True if this member must postpone a scheduled backup, judging by its peers' `answers`. There are two reasons to
+/// postpone. A peer may already be coordinating a backup. Or this member's clock (`now`) may be far ahead of most
+/// peers' clocks, so that the pruning after the backup would remove backups that have not expired.
 fn must_wait(answers: &[Value], now: u64) -> bool {
     let earliest = now.saturating_sub(BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64);
     let behind = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(|time| time < earliest)).count();
@@ -158,8 +158,11 @@ impl Scheduler {
         announce(&self.lifecycle, self.jobs.backup_record(), news);
     }
 
-    /// Prunes old backups after a successful one that started at `began_at`. That backup and all later ones are kept.
-    /// Each member prunes its own directory, but only one member prunes an S3 bucket.
+    /// Starts removing expired backups after a scheduled backup has succeeded. The retention period counts back from
+    /// `began_at`, the start of that backup, so that backup and all later ones are kept.
+    ///
+    /// If the destination is a directory, each reachable member prunes its own. If it is an S3 bucket, only this member
+    /// prunes it.
     fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
         let Ok(to) = location_of(schedule) else { return };
         let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));
@@ -176,8 +179,10 @@ fn location_of(schedule: &BackupSchedule) -> Result<Location, String> {
     Location::try_from(PathBuf::from(&schedule.to))
 }
 
-/// True if `member` should start the scheduled backup at `now`. Members take turns in name order, each waiting longer
-/// than the one before. After a failed backup, the member on which it failed has the last turn.
+/// True if `member` should start the scheduled backup at `now`.
+///
+/// To avoid duplicate backups, members act in name order, and each waits `BACKUP_TURN` longer than the one before it.
+/// After a failed backup, the order is rotated so that the member that started the failed backup comes last.
 fn is_turn_of(member: &str, others: &[&str], schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> bool {
     let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
     let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());

@@ -1,5 +1,5 @@
-//! Backs up this node. The plan is checked first, then one thread per shard copies its files, and the manifest
-//! completes the backup.
+//! The job that backs up this node. It validates the request, copies the files of each shard on a separate thread, and
+//! finally writes the manifest, which marks the backup as complete.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(crate) struct BackupOrder {
 /// A backup request that was validated against the node.
 pub(super) struct Plan {
     order: BackupOrder,
-    /// The manifest of the new backup, without its files.
+    /// The manifest of the new backup. It does not list the backup's files yet.
     pub(super) manifest: BackupManifest,
     lineages: Vec<u64>,
     data: PathBuf,
@@ -73,8 +73,9 @@ impl BackupOrder {
     }
 }
 
-/// Validates a backup request against the node and, if the destination is a directory, against that directory. A bucket
-/// may be slow to respond, so it is checked later by the job.
+/// Validates a backup request against the node's state. If the destination is a directory, also checks that it can be
+/// opened and that the requested parent backup is suitable. An S3 bucket may be slow to respond, so those checks are
+/// left to the backup job.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
@@ -204,8 +205,9 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     Ended { state, message, result }
 }
 
-/// Checkpoints all shards, takes a snapshot of their stores, and records the topology in `manifest`. Starts over if the
-/// topology epoch changed in the meantime, because keys may have moved.
+/// Takes the snapshots that a backup copies: checkpoints every shard, and then snapshots its store. Records the current
+/// topology in `manifest`. Starts over if the topology epoch changed in the meantime, because keys may have moved
+/// between nodes.
 fn look(
     lifecycle: &Lifecycle,
     plan: &Plan,

@@ -1,4 +1,4 @@
-//! Chooses the parent of the next incremental backup.
+//! Chooses the parent of the next incremental backup, that is, the earlier backup on which it builds.
 
 use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
 
@@ -7,8 +7,8 @@ use super::BackupOrder;
 /// The base of the next backup: a chain of earlier backups if it is incremental, or nothing if it is a full backup.
 pub(super) enum Base {
     Increment(Box<Chain>),
-    /// The next backup is a full one. If an incremental backup was intended but is impossible, this holds the reason.
-    /// It holds `None` if a full backup was requested, is due, or is the first backup.
+    /// The next backup is a full one. The field is the reason why an intended incremental backup is impossible. It is
+    /// `None` if a full backup was requested or is due, or if this is the first backup.
     Full(Option<String>),
 }
 
@@ -53,8 +53,9 @@ impl NextBackup<'_> {
         self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
     }
 
-    /// True if the next backup should be a full one instead of extending `chain`. False if `chain` is itself an
-    /// interrupted full backup, which is resumed instead of restarted.
+    /// True if the next backup should be a full one instead of an increment on `chain`. That is the case if a full
+    /// backup was requested or is due. The exception is a `chain` that is only an interrupted full backup: it is
+    /// resumed, so the result is false.
     fn wants_full_after(&self, chain: &Chain) -> bool {
         let age = self.manifest.created_unix.saturating_sub(chain.links()[0].created_unix);
         let is_wanted = self.order.full || self.order.full_after_seconds.is_some_and(|most| most <= age);

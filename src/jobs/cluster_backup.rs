@@ -1,8 +1,8 @@
-//! Backs up the whole cluster: every member makes its own backup under a common name.
+//! Backs up the whole cluster: every member makes its own backup, and these backups share a name.
 //!
-//! Keys move between nodes only when the topology epoch changes, so backups made in the same epoch together hold all
-//! keys. If the epoch changes during the job, members with a backup from an older epoch make an additional incremental
-//! backup.
+//! Keys move between nodes only when the topology epoch changes. The members' backups therefore hold all keys if they
+//! were all made in the same epoch. If the epoch changes during the job, each member whose backup is from an older
+//! epoch makes an additional incremental backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,11 +26,11 @@ use crate::supervisor::Lifecycle;
 pub(super) struct Plan {
     order: BackupOrder,
     common: String,
-    /// The manifest fields that all members share.
+    /// A template for the manifests of the members' backups. It holds the fields that are the same for all members.
     pattern: BackupManifest,
 }
 
-/// The result of a member's job, or why there is no backup of that member.
+/// The outcome of one member's backup within a cluster backup: the JSON result of its backup job, or the error.
 type Part = Result<Value, CallError>;
 
 /// Validates the request against this node.

@@ -1,8 +1,8 @@
-//! Determines which keys a set of backups holds, from the rings that were current when the backups were made.
+//! Determines which keys a set of node backups holds, from the ring that each backup records.
 //!
-//! The backups of a virtual node's replicas hold all its keys only if its replica set was the same during every one of
-//! those backups. Otherwise a key may have left one node before that node's backup, and reached another node after that
-//! node's backup.
+//! The backups of a virtual node's replicas are known to hold all its keys only if all those backups record the same
+//! replica set. If the replica set changed, a key may have moved from node A to node B. It is then in neither backup if
+//! A was backed up after the move, and B before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use serde::Serialize;
 /// Describes which keys may be missing from a set of backups, according to their manifests.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Coverage {
-    /// The backups made by older versions of rondo, whose manifests do not record which keys they cover.
+    /// The IDs of backups whose completeness cannot be checked, because an older version of rondo made them.
     pub(crate) unknown: Vec<String>,
     /// The names of the replica nodes for which the set contains no usable backup.
     pub(crate) absent: BTreeSet<String>,
@@ -35,7 +35,8 @@ pub(crate) struct Gap {
     pub(crate) of: usize,
 }
 
-/// Describes the current topology for the manifest of a backup.
+/// Builds the part of a backup's manifest that records the current topology. It is later used to determine which keys
+/// the backup holds. `common` is the name of the cluster backup that the backup belongs to, if any.
 pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCoverage {
     let member = |node: &RingNode| CoverMember {
         name: node.name.clone(),
@@ -62,7 +63,7 @@ pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCove
     }
 }
 
-/// The number of replicas, out of `copies`, that a write with the keyspace's default level waits for.
+/// Returns the write quorum (W) of `keyspace` at its default consistency level, if each key has `copies` replicas.
 fn write_of(keyspace: &Keyspace, copies: u8) -> u8 {
     match keyspace.write {
         _ if keyspace.policy == ConflictPolicy::Register => copies / 2 + 1,
@@ -73,7 +74,7 @@ fn write_of(keyspace: &Keyspace, copies: u8) -> u8 {
     }
 }
 
-/// One backup, and the ring that it was made in.
+/// One node's backup, with the ring that was current when the backup was made.
 struct Source<'a> {
     manifest: &'a BackupManifest,
     cover: &'a BackupCoverage,
@@ -99,7 +100,8 @@ impl<'a> Source<'a> {
         Some(Source { manifest, cover, ring, written_off })
     }
 
-    /// The replicas of `vnode` for a replication factor of `copies`, excluding nodes that were written off as lost.
+    /// The replicas of `vnode` for a replication factor of `copies`, excluding nodes that an operator has declared
+    /// permanently lost.
     fn replicas(&self, vnode: VNode, copies: u8) -> BTreeSet<NodeId> {
         let list = self.ring.preference_list(vnode).iter().take(copies.max(1).into());
         list.filter(|node| !self.written_off.contains(node)).copied().collect()
@@ -186,7 +188,8 @@ impl Coverage {
         if self.gaps.is_empty() && !self.unknown.is_empty() { None } else { Some(self.gaps.is_empty()) }
     }
 
-    /// The warnings to print, one per line. Empty if the backups of all replicas are present.
+    /// Returns warnings about keys that may be missing from the backups, one per line. The list is empty if the backups
+    /// of all replicas are present and can be checked.
     pub(crate) fn lines(&self) -> Vec<String> {
         let names = |names: &BTreeSet<String>| names.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let mut lines: Vec<String> = self

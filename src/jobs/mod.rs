@@ -90,8 +90,8 @@ impl Jobs {
         Jobs { lifecycle, kept: Mutex::default(), totals: Arc::default(), backup_record: Arc::default() }
     }
 
-    /// Starts a backup of this node or of the whole cluster. `common` names the cluster backup that this node's backup
-    /// is part of.
+    /// Starts a job that backs up this node or the whole cluster, and returns the job's ID. If this node's backup is
+    /// part of a cluster backup, `common` is the name of that cluster backup.
     pub(crate) fn backup(&self, order: BackupOrder, common: Option<String>) -> Result<u64, NotBegun> {
         let (record, began_at) = (Arc::clone(&self.backup_record), unix_millis());
         let note = move |lifecycle: &Lifecycle, ended: Ended| {
@@ -212,8 +212,8 @@ impl Jobs {
 /// The nice value of the backup and scrub threads, which read all files. It gives client requests priority over them.
 const NICE: i32 = 10;
 
-/// Makes every shard write a checkpoint before a job starts, and returns each shard's resulting state, in shard order.
-/// The list is incomplete if the job is cancelled or the node stops.
+/// Makes every shard write a checkpoint before `job` reads its files. Returns each shard's state after the checkpoint,
+/// in shard order. The list is incomplete if the job is cancelled or the node stops.
 fn after_checkpoint(lifecycle: &Lifecycle, job: &Job) -> Vec<JobStart> {
     let (begun, starts) = flume::unbounded();
     lifecycle.with_node(|node| {
