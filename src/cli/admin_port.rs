@@ -1,10 +1,11 @@
 //! Finds the admin port that a command uses: the one given with `--admin`, or that of the node at `--addr`.
 //!
-//! A node reports its admin port in its reply to `HELLO` (protocol version 2). It reports none if it is older, does not
-//! serve clients yet, or requires a login. The command then tries the port at the default offset from the client port.
+//! A node reports its admin port in its reply to the client handshake (`HELLO`, protocol version 2). It reports none if
+//! it speaks an older protocol, does not serve clients yet, or requires a login. The command then tries the port at the
+//! default offset from the client port.
 //!
-//! If no node is named, the command uses the node on this machine. If that node has no admin port that is usable
-//! without a login, the command uses the admin socket of the node installed from a package.
+//! If the user names no node, the command uses the node on this machine. If that node's admin port is missing or
+//! requires a login, the command uses the Unix admin socket, at the path where a package installation puts it.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -107,8 +108,8 @@ fn find_here() -> Result<AdminAddress, Failure> {
     prefer_socket(port, http_client::needs_login, Path::new(INSTALLED_SOCKET))
 }
 
-/// Falls back to the admin socket of the locally installed node, after a command has failed to use the default client
-/// port.
+/// Returns the admin socket of the locally installed node, as a fallback after connecting to the default client port
+/// has failed with `failure`. Returns `failure` if no such node is running.
 pub(super) fn socket_instead(failure: Failure) -> Result<AdminAddress, Failure> {
     prefer_socket(Err(failure), |_| true, Path::new(INSTALLED_SOCKET))
 }
@@ -150,7 +151,8 @@ fn prefer_socket(
     }
 }
 
-/// The target nodes that the user gave through flags or environment variables. The lists are never empty.
+/// The nodes that the user named in flags or environment variables: by admin address, by client address, or not at all.
+/// A variant's list is never empty.
 enum Given {
     Admin(Vec<AdminAddress>),
     Nodes(Vec<String>),
@@ -210,9 +212,11 @@ fn parts_of(node: &str) -> (&str, &str) {
     node.rsplit_once(':').unwrap_or((node, ""))
 }
 
-/// Returns the address at which this program can reach the admin port that a node reported, or a message if it cannot.
-/// `own` and `peer` are the two ends of the client connection to that node. Returns `None` if the node was reached
-/// through a port mapping, because the reported address may then lead to a different node.
+/// Converts the admin port that a node reported into an address that this program can connect to. `own` and `peer` are
+/// the two ends of the client connection to that node.
+///
+/// The result is `Some(Err(reason))` if the admin port is reachable only from the node's machine. It is `None` if the
+/// node was reached through a port mapping, because the reported address may then lead to a different node.
 fn reachable(
     AdminPort { address, client_port }: &AdminPort,
     own: SocketAddr,

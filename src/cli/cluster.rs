@@ -127,8 +127,9 @@ fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
     Ok(if status["summary"]["is_well"] == true { Exit::Done } else { Exit::Unwell })
 }
 
-/// Fallback for `rondo status` after connecting has failed: reads the status through the admin socket of the locally
-/// installed node. Returns `failure` instead if the user named another node or gave a login.
+/// Runs `rondo status` through the admin socket of the locally installed node, which needs no login. This is the
+/// fallback after connecting as a client has failed with `failure`. If the user named another node or gave a login,
+/// returns `failure` without trying the socket.
 fn status_without_login(target: &Target, failure: Failure) -> Outcome {
     let is_named = node_addresses(&target.addr)? != node_addresses(&[])?;
     if is_named || http_client::login()?.user().is_some() {
@@ -157,7 +158,7 @@ fn starting(target: &Target) -> Option<Failure> {
     ports.into_iter().flatten().find_map(not_ready)
 }
 
-/// Prints the summary at the top of the output.
+/// Prints the sentence that summarises the cluster's health, followed by the remedy if there is one.
 fn print(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
     writeln!(out, "{}", summary.text)?;
     summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))

@@ -1,10 +1,12 @@
 //! `rondo damage`: lists the data that a node has lost and not recovered, and accepts the loss.
 //!
-//! Reads of a key in a wound (a range with lost data) fail as unreadable. They never report the key as absent, because
-//! it may have existed. After the loss is accepted, reads are answered from the remaining data.
+//! A token range in which a node has lost data is called a wound. A read of a key in a wound fails as unreadable. It
+//! never reports the key as absent, because the key may have existed. After the operator accepts the loss, reads are
+//! answered from the remaining data.
 //!
-//! The admin port of a running node reports which replicas it waits for (`live.rs`). The data directory records what
-//! was lost and why, and can be changed while the node is stopped.
+//! The command works on a running or a stopped node. A running node reports over its admin port which replicas it needs
+//! for the repair (`live.rs`). The data directory records what was lost and why, and the command can change that record
+//! while the node is stopped.
 
 mod live;
 

@@ -93,7 +93,8 @@ pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     Ok(exit)
 }
 
-/// Returns the total request rate, and the keys with their rates, hottest first.
+/// Merges the hot-key reports of several nodes. Returns the total request rate of those nodes, and each key with its
+/// summed rate, hottest first.
 fn merge(answers: &[Value]) -> (f64, Vec<Told>) {
     let rate_of = |value: &Value| value["requests_per_second"].as_f64().unwrap_or_default();
     let mut all: BTreeMap<(String, String), Told> = BTreeMap::new();

@@ -66,7 +66,7 @@ const UNAUTHORIZED: u16 = 401;
 
 impl AdminAddress {
     /// Creates the address of an admin port that is reached over TCP at `address`. `host` is the name or IP address
-    /// under which the server is known.
+    /// that the user gave for the server. If it is a name, the server's TLS certificate must match that name.
     pub(crate) fn on(host: &str, address: SocketAddr, needs_tls: bool) -> AdminAddress {
         let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
         let host = if is_name { host.to_owned() } else { address.ip().to_string() };
@@ -260,8 +260,8 @@ pub(crate) trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Prepares a blocking connection to `host` for `login`, with TLS if the login has CA certificates. No data is sent
-/// before the server's certificate is verified.
+/// Wraps a blocking connection to `host` in TLS if `login` has CA certificates, and otherwise leaves it unencrypted.
+/// With TLS, no data is sent before the server's certificate is verified.
 pub(crate) fn secure(mut stream: TcpStream, host: &str, login: &Login) -> io::Result<Box<dyn Stream>> {
     let Some(config) = login.tls() else {
         check_plain(login, stream.local_addr()?, stream.peer_addr()?)?;

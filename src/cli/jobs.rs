@@ -78,9 +78,11 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
 }
 
 impl AdminTarget {
-    /// Starts a job on the node by posting `order` to `path`, waits for it, and prints the outcome. With `--json`, the
-    /// output has a field named `word`, which is true on success. Without `--json`, the callback `text` formats the
-    /// result.
+    /// Starts a job on the node by posting the request `order` to `path`, waits for the job to end, and prints the
+    /// outcome.
+    ///
+    /// With `--json`, the output has a boolean field that is true on success, and `word` is the name of that field.
+    /// Without `--json`, the callback `text` formats the result.
     pub(super) fn perform(
         &self,
         path: &str,

@@ -92,8 +92,8 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     }
 }
 
-/// Returns a warning if Redis clients will use the new keyspace as a database, but its conflict policy does not support
-/// some Redis commands.
+/// Returns a warning if the new keyspace's name makes it a Redis database, and its conflict policy rules out some or
+/// all Redis commands.
 fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
     let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
     let refused = match policy {
@@ -133,8 +133,8 @@ fn list(target: &AdminTarget) -> Outcome {
     })
 }
 
-/// Adds the key and byte counts to a keyspace. They are null while the node is still counting, or if it runs an older
-/// version.
+/// Returns the JSON object `keyspace` with its key count and size in bytes added, taken from the node's response
+/// `cluster`. Both are null if the node is still counting, or runs an older version that does not report them.
 fn with_size(keyspace: &Value, cluster: &Value) -> Value {
     let size = cluster.list("keyspace_sizes").iter().find(|size| size["name"] == keyspace["name"]);
     let mut keyspace = keyspace.clone();

@@ -125,8 +125,11 @@ impl Running {
         Ok(Running { child: wrapper.env("RONDO_FENCE", fence.to_string()).spawn()?, has_group })
     }
 
-    /// Waits for the command to exit, and forwards signals to it. Returns `None` if it was ended because the lock was
-    /// lost. After a signal no process of its group survives, because the lock is released next.
+    /// Waits for the command to exit, and returns its exit status. If the lock is lost, terminates the command and
+    /// returns `None`.
+    ///
+    /// A termination signal to this process is passed on to the command as SIGTERM. After such a signal, no process in
+    /// the command's own process group is left running, because the caller releases the lock next.
     fn supervise(mut self, lock: &Lock, mut signals: Signals) -> io::Result<Option<ExitStatus>> {
         if self.has_group {
             // Ctrl-Z would stop only this process, and the command would outlive the lease.
@@ -152,7 +155,8 @@ impl Running {
         if 0 < stop_requests && self.has_group { self.end() } else { self.child.wait() }.map(Some)
     }
 
-    /// True if the command has exited. It is not reaped, so its PID still names its process group.
+    /// True if the command has exited. Does not reap the process, so that its PID cannot be reused and still identifies
+    /// its process group.
     fn has_exited(&self) -> io::Result<bool> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         Ok(waitid(WaitId::Pid(Pid::from_child(&self.child)), options)?.is_some())

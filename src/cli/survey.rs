@@ -29,8 +29,8 @@ pub(super) enum Answer {
         version: String,
         report: MemberReport,
     },
-    /// The member could not be queried directly, because its TLS certificate does not match its advertised address. Its
-    /// status report is derived from another member's gossip instead.
+    /// The member could not be queried directly, because its TLS certificate does not match its advertised address.
+    /// `report` is instead derived from what another member has learned through gossip.
     ByGossip {
         reason: String,
         report: MemberReport,
@@ -52,7 +52,9 @@ impl Survey {
         self.routing.nodes().iter().zip(&self.answers)
     }
 
-    /// Computes the cluster's health summary, and its availability as seen by the worst-connected member.
+    /// Returns the cluster's health summary and its availability, that is, which quorums it has and how many more nodes
+    /// it can lose. If some members cannot reach each other, the availability is that of the member with the worst
+    /// view.
     pub(super) fn judge(&self) -> (Summary, Availability) {
         let (ring, keyspaces) = (self.routing.ring(), self.routing.keyspaces());
         let reports = || self.members().filter_map(|(node, answer)| Some((node.id, answer.report()?)));
@@ -90,8 +92,9 @@ impl Answer {
     }
 }
 
-/// Requests the status report of the member `node` at its advertised address. `entry` is the routing table obtained
-/// from the node that the operator specified.
+/// Requests the status report of the member `node` at its advertised address. `entry` is the routing table of the node
+/// that the operator named. If the member's TLS certificate does not match its address, the report is derived from
+/// `entry` instead.
 fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
     let Some(address) = &node.client_addr else {
         return Answer::None { reason: "its address is not known yet".to_owned() };

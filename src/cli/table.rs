@@ -59,7 +59,8 @@ impl Display for Table {
     }
 }
 
-/// Converts a heading to capitals, except for units such as MiB, and wraps it to `width` or to its longest word.
+/// Formats a column heading. Converts its words to upper case, except words that already have a capital, such as MiB.
+/// Wraps it to `width` characters, or to the length of its longest word if that is greater.
 fn stack(heading: &str, width: usize) -> String {
     let has_capitals = |word: &str| word.chars().any(char::is_uppercase);
     let capitals = |word: &str| if has_capitals(word) { word.to_owned() } else { word.to_uppercase() };

@@ -111,7 +111,8 @@ impl Request {
             .timeout(self.target.timeout)
     }
 
-    /// Adds the valid alternatives to `failure` if the cluster refused the request's keyspace or consistency level.
+    /// If the cluster refused the request's keyspace or consistency level, replaces the message of `failure` with one
+    /// that lists the valid choices. Otherwise returns `failure` unchanged.
     pub(crate) fn explain(&self, client: &Client, level: Option<Level>, error: &Error, failure: Failure) -> Failure {
         match explain(error, &client.routing(), self.keyspace.as_bytes(), level) {
             Some(words) => Failure { message: format!("refused: {words}"), ..failure },

@@ -184,7 +184,8 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     })
 }
 
-/// True if clients without a login may do everything; `None` if the node does not report it.
+/// Asks a node whether the cluster accepts clients without a login, which then have all rights. Returns `None` if the
+/// node does not report this.
 pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
     http_client::get_json(admin, USERS_PATH).ok()?["anonymous"].as_bool()
 }

@@ -100,8 +100,8 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     Ok(stop_all(&mut children))
 }
 
-/// Initialises a cluster from the newly started nodes. Returns early on a timeout, a signal or a node's exit, and
-/// leaves handling those to the caller.
+/// Asks the first of the newly started nodes to create the cluster, and retries until it succeeds. Returns early on a
+/// timeout, a signal or the exit of a node. The caller must detect and handle those three cases.
 fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     let started = Instant::now();
     while started.elapsed() < DEV_READY_WITHIN
@@ -147,7 +147,9 @@ fn wait_until_well(
     }
 }
 
-/// The reason why the child is not ready yet, if any. Fails if another process answers at its address.
+/// Returns the reason why the node process `child` is not ready yet, or `None` if it is ready. `reasons` lists the JSON
+/// pointers of the `/status` fields that can hold such a reason. Fails if another process answers at the node's admin
+/// address.
 fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Failure> {
     let status = match http_client::get(&child.node.admin_address(), "/status") {
         Ok(answer) if answer.status == 200 => serde_json::from_str(&answer.body).unwrap_or(Value::Null),

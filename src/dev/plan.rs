@@ -205,8 +205,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Creates the directories with mode 0700. An existing top directory gets that mode too, unless it contains
-    /// unrelated files.
+    /// Creates the directory of `rondo dev` and each node's data directory in it, with mode 0700. If the outer
+    /// directory already exists, it gets that mode only if it contains nothing but files of the nodes.
     fn make_directories(&self) -> io::Result<()> {
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);

@@ -1,5 +1,5 @@
-//! Shows which replicas a running node needs to restore its damaged data, and sends the command that stops waiting for
-//! them.
+//! `rondo damage` for a running node. It shows the replicas from which the node is waiting to repair its lost data. It
+//! can also tell the node to stop waiting and accept the loss.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

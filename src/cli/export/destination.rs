@@ -131,8 +131,9 @@ impl Destination {
     }
 }
 
-/// Appends `lines` to the file. For a gzip file, each call writes a self-contained gzip stream (member), so that the
-/// file stays valid if it is later truncated to the end of any call.
+/// Appends `lines` to the file. If the file name ends with `.gz`, each call writes a complete gzip stream; gzip allows
+/// several in one file. A resumed export can therefore truncate the file to its length after any call, and the file
+/// stays valid.
 fn append(path: &Path, file: &mut File, lines: &[u8]) -> io::Result<()> {
     if path.extension().is_none_or(|extension| extension != "gz") {
         return file.write_all(lines);

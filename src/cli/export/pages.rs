@@ -123,11 +123,11 @@ impl Pages {
         Ok(Record { key, values })
     }
 
-    /// Sets the expiry time of each of a key's concurrent values (siblings). It asks the admin port, because an
-    /// ordinary get returns only the earliest of those times.
+    /// Sets the expiry time of each of a key's concurrent values (siblings). The times come from the admin port,
+    /// because an ordinary get returns only the earliest expiry time of all siblings.
     ///
-    /// If the admin port does not report a sibling, that sibling has expired or been replaced since the get. It then
-    /// keeps the time that the get returned.
+    /// A sibling that has expired or been replaced since the get is missing from the admin port's response. That
+    /// sibling keeps the expiry time that the get returned.
     fn set_expiry_times(&self, key: &[u8], values: &mut [ExpiringValue]) -> Result<(), Failure> {
         let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         let admin = admin_port::find(None, &self.addresses)?;

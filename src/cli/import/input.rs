@@ -113,7 +113,8 @@ impl Input {
         &self.name
     }
 
-    /// The file name prefix for the progress file and the file of rejected rows.
+    /// The input's file name without its directory, or `stdin`. The names of the progress file and of the file of
+    /// rejected rows start with it.
     pub(super) fn stem(&self) -> String {
         let name = Path::new(&self.name).file_name().filter(|_| self.name != "-");
         name.map_or_else(|| "stdin".to_owned(), |name| name.to_string_lossy().into_owned())

@@ -79,8 +79,11 @@ fn builder(delimiter: u8, flags: &FileFlags) -> ReaderBuilder {
 }
 
 impl Layout {
-    /// Finds the header in the beginning of the input. Of several candidates, the one with most columns wins, so that
-    /// a title is not taken for a header.
+    /// Finds the header row and the delimiter in `head`, the beginning of the input.
+    ///
+    /// The earliest row that can be the header is chosen. Rows with fewer than two non-empty cells are tried last, so
+    /// that a title line is not taken for the header. If several delimiters work for the row, the one that gives the
+    /// most columns is chosen.
     fn find(head: &[u8], flags: &FileFlags) -> Result<Layout, Failure> {
         let delimiters = flags.delimiter.as_ref().map_or(&DELIMITERS[..], core::slice::from_ref);
         let mut rows = Vec::new();

@@ -1,5 +1,7 @@
-//! Restores a node's data directory from its backup. The directory gets a new incarnation number, so that the node's
-//! future writes do not reuse earlier version IDs.
+//! Restores a node's data directory from its backup.
+//!
+//! Every version ID that a node creates contains the incarnation number of its data directory. The restored directory
+//! gets a new incarnation number, so that the node's future writes do not reuse earlier version IDs.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -45,8 +47,9 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
     }
 }
 
-/// Builds a data directory from a backup, first with the backup's shard count, and then converts it to the requested
-/// count. Returns the directory's incarnation number, and the data that could not be restored.
+/// Builds a data directory from a backup. The directory is first built with the backup's shard count, and then
+/// converted to the requested count. Returns the directory's incarnation number, which keeps its version IDs unique,
+/// and the data that could not be restored.
 fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyring) -> Result<(u32, Losses), Failure> {
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
@@ -66,8 +69,9 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyrin
     Ok((incarnation, losses))
 }
 
-/// Creates the data directory for a restored node. Its incarnation number, which keeps version IDs unique after a data
-/// loss, is greater than the backup's. It is also at least the current Unix time in seconds.
+/// Creates the data directory for a restored node, with a new incarnation number so that the node does not reuse
+/// version IDs. The number is the current Unix time in seconds, or the backup's incarnation number plus one if that is
+/// greater.
 fn open_directory(
     manifest: &BackupManifest,
     engine: Engine,

@@ -1,8 +1,8 @@
 //! Checks, before a restore, that the cluster's keyspaces can store the backup's keys unchanged.
 //!
-//! Three things can prevent that: a keyspace is missing, its maximum TTL is below a value's TTL, or it keeps one
-//! version per key while the backup has several. The backups are read for this check only if such a conflict is
-//! possible.
+//! A key cannot be stored unchanged in three cases. Its keyspace may be missing. Its TTL may exceed the keyspace's
+//! maximum TTL. Or it may have several versions, while the keyspace keeps only one. The check reads the backed-up keys
+//! only if the keyspace settings make one of these cases possible.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -33,7 +33,7 @@ struct Misfits {
 }
 
 /// Checks that the cluster's keyspaces can store the backed-up keys unchanged, and reports a remedy for each keyspace
-/// that cannot. Reads the backups only if a conflict is possible.
+/// that cannot. Reads the backed-up keys only if the keyspace settings make such a mismatch possible.
 ///
 /// # Errors
 /// Some keys would have to be changed, and `is_fitted` (the `--fit` flag) is false. Nothing was written.

@@ -78,9 +78,11 @@ enum Action {
     Expired,
 }
 
-/// Decides how to restore a key, given its current state `found` in the cluster. `put_before` is true if this restore
-/// has already tried to write the key. Expiry times are then not compared, because that write may have stored slightly
-/// later ones.
+/// Decides how to restore a key, given its current state `found` in the cluster.
+///
+/// A key normally counts as already restored only if both its values and its expiry time match the backup. `put_before`
+/// is true if this restore has already tried to write the key. The expiry time is then ignored, because that earlier
+/// write may have stored a slightly later one.
 fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: Existing, put_before: bool) -> Action {
     let now = now();
     let alive: Vec<_> = restored.values.iter().filter(|(_, expiry)| expiry.is_none_or(|expiry| now < expiry)).collect();
@@ -229,7 +231,8 @@ struct Work {
 }
 
 impl Work {
-    /// Handles the error of one key: retries it, counts it as failed, or aborts the restore.
+    /// Handles a failed request for one key. Aborts the restore if the key's keyspace no longer exists. Otherwise
+    /// queues the key for the next attempt if a retry may help and attempts remain, or else counts the key as failed.
     fn fail(&mut self, restored: Restored, error: &Error) -> Result<(), Failure> {
         if let Error::Refused { refusal: Refusal::UnknownKeyspace, .. } = error {
             let name = restored.key.keyspace().escape_ascii();

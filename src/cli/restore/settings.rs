@@ -99,8 +99,8 @@ impl Destination {
             .try_for_each(|keyspace| restore_keyspace(&self.admin, keyspace.clone(), replaces))
     }
 
-    /// Connects with the login from the environment. If the cluster rejects it, creates a temporary user for the
-    /// restore.
+    /// Connects to the cluster with the login from the environment. If that fails and the cluster requires a login,
+    /// creates a temporary user for the restore and connects as that user.
     pub(super) fn connect(&self, target: &Target) -> Result<Client, Failure> {
         let is_closed =
             || http_client::get_json(&self.admin, USERS_PATH).is_ok_and(|users| users["anonymous"] == false);
@@ -123,8 +123,10 @@ impl Destination {
             .map_err(|error| Failure::new(Exit::Failed, error))
     }
 
-    /// Restores the missing users and the certificate authority (CA). If the admin connection uses TLS, the CA is
-    /// restored last, because this command verifies the node with the CA that is being replaced.
+    /// Restores the missing users and the certificate authority (CA).
+    ///
+    /// Over the admin socket, the CA is restored first. Over TCP it is restored last, because this command may need the
+    /// cluster's current CA to verify the node's TLS certificate.
     pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
         let Access { allows_anonymous, users, authorities } = &settings.saved.access;
         let send = |access, is_last| {

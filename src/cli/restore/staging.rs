@@ -1,8 +1,9 @@
-//! Builds a data directory inside its final location, which may be a mount point whose parent this user cannot write.
+//! Builds a data directory in a subdirectory of its final location, `DATA`. A sibling directory would not work: `DATA`
+//! may be a mount point, and this user may be unable to write to its parent.
 //!
-//! The files are created in `DATA/.restoring` and then moved up into `DATA`, the identity file last. A node refuses a
-//! directory that has files but no identity file, so it never starts on an interrupted restore. The next restore
-//! removes the leftovers.
+//! The files are created in `DATA/.restoring` and then moved up into `DATA`. The file that identifies the node is moved
+//! last. A node refuses a directory that has files but no identity file, so it never starts on an interrupted restore.
+//! The next restore removes the leftovers.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
