@@ -5,9 +5,10 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 
 /// Disables core dumps of this process if it holds encryption keys.
 ///
-/// It sets the core size limit to 0. It also excludes all memory through `coredump_filter`, because a program that
-/// receives dumps through a pipe may ignore the limit. `PR_SET_DUMPABLE` alone would prevent both kinds of dump, but
-/// would also hide `/proc/self/io` from the metrics.
+/// The kernel writes a dump either to a file or to a handler program through a pipe. A core size limit of 0 prevents
+/// the file. A handler may ignore that limit, so this function also excludes all memory from dumps through
+/// `coredump_filter`. Clearing `PR_SET_DUMPABLE` would prevent both kinds of dump, but would also hide `/proc/self/io`
+/// from the metrics.
 pub(crate) fn forbid_with(keyring: &Keyring) {
     if !keyring.encrypts() {
         return;

@@ -1,8 +1,10 @@
 //! Compares the members' cluster keys (encryption keys), and finds data that is still unencrypted.
 //!
-//! The members exchange key fingerprints. Keys change only with a restart, so a member is queried again only after its
-//! links have reconnected, or while it has unencrypted data. Key files that differ, as during a key rotation, only
-//! cause warnings. A node is reported as unhealthy only if members share no key at all.
+//! The members exchange fingerprints of their keys. A member's keys change only when it restarts. It is therefore
+//! queried again only after the connections to it were re-established, or while it has unencrypted data.
+//!
+//! If the members' key files differ, as during a key rotation, the node only warns. A node is reported as unhealthy
+//! only if it has no key in common with some other member.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +25,7 @@ use crate::supervisor::Lifecycle;
 #[derive(Debug, Default)]
 pub(crate) struct KeyWatch(Mutex<Vec<String>>);
 
-/// A member's report on its encryption.
+/// A member's report of which encryption keys it has, and how many bytes it still stores unencrypted.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct KeyReport {
     /// One fingerprint for each cluster key, in the order of the key file. Fingerprints reveal nothing about the keys.
@@ -33,8 +35,8 @@ pub(crate) struct KeyReport {
 
 /// A member's most recent answer to the query for its key fingerprints.
 struct MemberAnswer {
-    /// The reconnect count of the links to the member at the time of its answer. If the count has changed since, the
-    /// member may have restarted with other encryption keys.
+    /// How often the connections to the member had been re-established when it answered. If that count has changed
+    /// since, the member may have restarted with other encryption keys.
     reconnects: u64,
     /// The member's report on its encryption keys, or `None` if the member runs a version that cannot send one.
     report: Option<KeyReport>,
@@ -125,10 +127,10 @@ fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, li
     }
 }
 
-/// True if this node's encryption keys differ from those of other members, and this node is not in the majority.
+/// True if this node appears to have the wrong encryption keys. `own` is this node's report.
 ///
-/// Precisely: some member shares no key with this node, and that member's group is at least as large as this node's
-/// group. A node's group consists of all members that share a key with it.
+/// That is the case if some member shares no key with this node, and at least as many members share a key with that
+/// member as with this node.
 fn is_apart(own: &KeyReport, members: &[Named<'_>]) -> bool {
     let group_of = |report: &KeyReport| members.iter().filter(|(_, other)| report.shares_key_with(other)).count();
     let is_larger_stranger = |(_, other): &Named<'_>| !own.shares_key_with(other) && group_of(own) <= group_of(other);

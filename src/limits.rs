@@ -20,9 +20,10 @@ pub(crate) const REDIS_PORT: u16 = 6379;
 pub(crate) const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of nodes that a joining node contacts, all concurrently.
 pub(crate) const JOIN_MAX: usize = 64;
-/// Timeout of a request to create a cluster, which contacts every node in the `join` list again.
+/// How long a request to create a cluster may take. Creating it includes contacting every node in the `join` setting
+/// once more.
 pub(crate) const FOUND_WITHIN: Duration = Duration::from_millis(4500);
-/// How long an admin command waits for the node's shards to recover.
+/// How long an admin command waits for a starting node to finish recovering its shards.
 pub(crate) const RECOVERY_AWAITED: Duration = Duration::from_secs(3);
 /// The node becomes unready when a shard has been unresponsive for this long.
 pub(crate) const TICK_AGE_UNREADY: Duration = Duration::from_secs(1);
@@ -56,8 +57,8 @@ pub(crate) const AUDIT_ORDER_CHARACTERS_MAX: usize = 1024;
 /// response. The body, which usually arrives with the headers, gets a second timeout of the same length.
 pub(crate) const ADMIN_REQUEST_WITHIN: Duration = Duration::from_secs(5);
 /// Connection limits of the admin port. `room` is the maximum number of connections, including idle ones; it is ample
-/// for scrapers, probes and operators. `rate` is the maximum number of new connections per second, as on the other
-/// ports.
+/// for metrics scrapers, health probes and operators. `rate` is the maximum number of new connections per second, and
+/// has the same value as on the node's other ports.
 pub(crate) const ADMIN_PENDING: PendingLimits = PendingLimits { room: 256, stay: ADMIN_REQUEST_WITHIN, rate: 2000 };
 /// Longest head of a request to the admin port, in bytes: browsers send some kilobytes.
 pub(crate) const ADMIN_HEAD_BYTES_MAX: usize = 32 * 1024;
@@ -78,9 +79,9 @@ pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Maximum number of users for which the REST port keeps a client connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
-/// Connection limits of the REST port. `room` is the maximum number of connections, including idle ones. Each carries
-/// one request at a time with HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. `rate` is the maximum number of
-/// new connections per second, as on the other ports.
+/// Connection limits of the REST port. `room` is the maximum number of connections, including idle ones. A connection
+/// carries one request at a time with HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. `rate` is the maximum
+/// number of new connections per second, and has the same value as on the node's other ports.
 pub(crate) const REST_PENDING: PendingLimits = PendingLimits { room: 1024, stay: REST_IDLE_MAX, rate: 2000 };
 /// Maximum size of a REST request's line and headers, in bytes. It fits the longest key fully percent-encoded, a causal
 /// context, and the headers that browsers send.
@@ -93,7 +94,8 @@ pub(crate) const REST_BODY_WITHIN: Duration = Duration::from_secs(30);
 /// An HTTP client counts as slow once it has been sending its body or reading its response for this long. Slow clients
 /// are disconnected if other requests need their memory.
 pub(crate) const REST_SLOW_AFTER: Duration = Duration::from_secs(1);
-/// Maximum bytes that are still read from a client whose request was refused, so that it receives the error response.
+/// After refusing a request, the server reads and discards at most this many bytes of its body. Many clients read the
+/// error response only after they have sent the whole body.
 pub(crate) const REST_LEFTOVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Time limit for reading the rest of a refused request; see [`REST_LEFTOVER_BYTES_MAX`].
 pub(crate) const REST_LEFTOVER_WITHIN: Duration = Duration::from_secs(2);
@@ -106,7 +108,8 @@ pub(crate) const REST_CONDITION_ATTEMPTS_MAX: usize = 16;
 pub(crate) const GRPC_MESSAGE_BYTES_MAX: usize = REST_BATCH_BYTES_MAX;
 /// Maximum size of a request to the gRPC health or reflection service, in bytes. Such a request carries only one name.
 pub(crate) const GRPC_NAME_MESSAGE_BYTES_MAX: usize = 1000;
-/// Memory for the requests of one reflection call, in bytes: a few hundred requests.
+/// Maximum total size of the requests in one streaming gRPC reflection call, in bytes. It allows a few hundred
+/// requests.
 pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
 /// Memory budgeted for `tonic`'s buffers in each open gRPC health or reflection call, in bytes.
 pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
@@ -114,10 +117,11 @@ pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent requests on one HTTP/2 connection.
 pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
-/// Maximum number of HTTP/2 requests that a client may cancel before the server has accepted them. Beyond this, the
-/// connection is treated as an attack. The limit allows for as many requests as one poll of the connection can read.
+/// Maximum number of HTTP/2 requests on one connection that the client has cancelled before the server accepted them.
+/// Beyond this, the connection is treated as an attack. The limit is high enough that all requests read in one poll of
+/// the connection can be cancelled ones.
 pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
-/// Bytes of a response that an HTTP/2 stream buffers before it requests the next piece.
+/// Maximum unsent bytes that an HTTP/2 stream buffers before it stops taking further chunks from the response body.
 pub(crate) const HTTP2_SEND_BYTES: usize = 64 * 1024;
 /// The HTTP/2 flow-control window of the admin port, in bytes. It is small, because admin request bodies are small and
 /// may stay buffered without being read.
@@ -128,10 +132,12 @@ pub(crate) const ADMIN_WINDOW_BYTES: u32 = 64 * 1024;
 pub(crate) const API_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Maximum bytes that an HTTP connection reads before it yields, so that its request handlers can run.
 pub(crate) const HTTP_TURN_BYTES: usize = 32 * 1024;
-/// How long a port that is shutting down waits for a slow client: one that is still sending a body, or that reads less
-/// than [`HTTP_STOP_PROGRESS_BYTES`] of its responses in this time.
+/// How long an HTTP port that is shutting down waits for a slow client. A client is slow if it is still sending a
+/// request body after this time. It is also slow if it reads less than [`HTTP_STOP_PROGRESS_BYTES`] of its responses
+/// within this time.
 pub(crate) const HTTP_STOP_GRACE: Duration = Duration::from_secs(1);
-/// Bytes that a client must read during shutdown to count as making progress. Connection pings alone stay below this.
+/// The bytes that a client must read in each `HTTP_STOP_GRACE` period to stay connected while the port shuts down.
+/// HTTP/2 pings alone stay below this.
 pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
 
 /// Memory budget for the headers and tasks of REST and gRPC requests, in bytes. It allows 1,500 or more concurrent
@@ -147,7 +153,7 @@ pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX
     - API_FOLLOWERS_BYTES_MAX
     - API_WATCH_VALUES_BYTES_MAX;
 /// Memory budget for open watches and change feeds over REST and gRPC, in bytes. It allows 650 single-key watches. Each
-/// watch is also an open request, and that many use half of [`API_REQUESTS_BYTES_MAX`].
+/// watch also counts as an open request, so 650 watches additionally use half of [`API_REQUESTS_BYTES_MAX`].
 pub(crate) const API_FOLLOWERS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory budget for values that watches and feeds have read but not yet sent, in bytes. It must fit the largest
 /// object.
@@ -168,8 +174,9 @@ pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
 pub(crate) const GRPC_WATCH_BYTES_MAX: usize = 272 * 1024;
 /// Memory budgeted for each request in addition to its headers, in bytes: its task, a small body and a small response.
 pub(crate) const API_REQUEST_BYTES: usize = 9 * 1024;
-/// The bytes of each request's fixed memory allowance (`API_REQUEST_BYTES`) that are set aside for its body. Probes and
-/// small requests thus work even when the memory budget for values is exhausted.
+/// The size in bytes up to which a request body fits into the request's fixed memory allowance (`API_REQUEST_BYTES`).
+/// Such a body needs no further memory, so probes and small requests work even when the memory budget for values is
+/// exhausted.
 pub(crate) const API_SMALL_BODY_BYTES: usize = 1024;
 /// Memory budgeted for each HTTP request header, in bytes, in addition to its name and value.
 pub(crate) const API_HEADER_BYTES: usize = 128;
@@ -183,17 +190,17 @@ pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
 pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
 /// Small results of a batch are coalesced into response chunks of up to this many bytes.
 pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
-/// When HTTP requests are queued for memory, how often the first one checks whether enough has become free.
+/// How often the HTTP request at the head of the queue for memory checks whether enough memory has become free.
 pub(crate) const API_SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a request waits for memory to be released after other connections were evicted to make space for it.
+/// How long an HTTP request waits for memory to become free after slow clients were disconnected on its behalf.
 pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Longest body of a REST batch, in bytes.
 pub(crate) const REST_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum number of operations in a REST batch.
 pub(crate) const REST_BATCH_OPERATIONS_MAX: usize = 1024;
-/// Maximum number of concurrent reads within one REST batch. Reads that are already running can make the response
-/// larger than `REST_BATCH_ANSWER_BYTES`.
+/// Maximum number of concurrent reads within one REST batch. It bounds how far the response can exceed
+/// `REST_BATCH_ANSWER_BYTES`, because reads that are already running at that size still add their results.
 pub(crate) const REST_BATCH_READS_AT_ONCE: usize = 16;
 /// Once the response to a REST batch has reached this size in bytes, the batch starts no further reads.
 pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
@@ -213,8 +220,8 @@ pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
 pub(crate) const HTTP_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout for each step of asking a node for its admin port. After it, the command tries the default port.
 pub(crate) const GREETING_WITHIN: Duration = Duration::from_secs(2);
-/// How long the command line waits for the result of an admin command. The members need up to five seconds to agree or
-/// fail, and three more to learn the result.
+/// How long the command line waits for the result of an admin command. The members need up to five seconds to agree on
+/// a change or to give up, and three more seconds to learn the result.
 pub(crate) const ORDER_WITHIN: Duration = Duration::from_secs(12);
 
 /// Characters of a key that the command line shows; longer keys are truncated.
@@ -235,16 +242,18 @@ pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
 pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The delay between the members' turns to start a scheduled backup. When a backup is due, each member waits this much
-/// longer than the previous member.
+/// The delay between members that could start the same scheduled backup. When a backup is due, each member waits this
+/// much longer than the member before it in name order, so that usually only one starts it.
 pub(crate) const BACKUP_TURN: Duration = Duration::from_secs(10);
 /// The delay before a failed scheduled backup is retried. If the schedule's interval is shorter, that interval is used
 /// instead.
 pub(crate) const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
-/// Grace period for reporting scheduled backups as overdue. They are overdue when the last good backup is older than
-/// two schedule intervals plus this period. If one interval is shorter than this period, it is used instead.
+/// Grace period before scheduled backups are reported as overdue. They are overdue when the last successful one is
+/// older than two schedule intervals plus the grace period. If the schedule's interval is shorter than this constant,
+/// the grace period is one interval.
 pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
-/// Upper limit for the default interval between two full backups of a schedule.
+/// The default interval between two full backups of a schedule. If half the retention period is shorter, that is the
+/// default instead.
 pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The maximum interval or retention period of a backup schedule.
 pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -259,13 +268,13 @@ pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two attempts of a request to object storage.
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. This
-/// many keys fill a whole request frame for each of several shards.
+/// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. The
+/// number is large enough that, with the keys spread over several shards, each shard still gets a full request frame.
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
 /// Maximum bytes of keys and values in one chunk of an import or export. A chunk may exceed this by one record.
 pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
-/// Maximum attempts of an import or export for one chunk, each limited by `--timeout`. Together they outlast a node
-/// restart.
+/// Maximum number of times that an import or export tries to process one chunk of keys. Each attempt is limited by
+/// `--timeout`. All attempts together take longer than a node restart.
 pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
 /// The pause after the first failed attempt of an import or export. It grows by this much with each further attempt.
 pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
@@ -299,14 +308,15 @@ pub(crate) const SCHEDULE_WITHIN: Duration = S3_REQUEST_WITHIN.saturating_add(CA
 pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that runs a job may be unresponsive before the caller stops polling it.
 pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How often a node checks whether it has to compare its cluster keys with those of another member.
+/// How often a node checks that the other members have the same encryption keys as it has. A member is queried only if
+/// its last answer may be stale.
 pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
 /// How often a node checks whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Default percentage of time that each shard's scrub thread may work.
 pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
-/// Status output names a node once it has blocked the removal of tombstones for this many seconds. That is about the
-/// time that a full comparison of replicas takes.
+/// Status output names a node once that node has blocked the removal of tombstones for this many seconds. Shorter waits
+/// are normal, because a full comparison of replicas takes about this long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
 /// How long a node measures the load of its cores before it advises whether another node is needed.
@@ -322,7 +332,8 @@ pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
 /// Maximum number of attempts to restore a key whose requests fail. Including the pauses between them, all attempts
 /// take about half a minute.
 pub(crate) const RESTORE_ROUNDS_MAX: u32 = 12;
-/// The initial pause between two attempts of a restore. It doubles after each attempt, up to six times.
+/// The initial pause between two attempts to restore a group of keys. The pause doubles after each attempt, until it is
+/// 64 times this value.
 pub(crate) const RESTORE_PAUSE: Duration = Duration::from_millis(50);
 /// A restore treats two expiry times as equal if they differ by at most this much. It allows for the clock skew of
 /// healthy nodes (up to half a second) and the latency of a put.
@@ -332,8 +343,8 @@ pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;
 
 /// Maximum operations of a batch that are sent concurrently.
 pub(crate) const BATCH_OPERATIONS_AT_ONCE: usize = 256;
-/// How long `rondo batch` waits for more input from a pipe before it sends the operations that it has. This is the time
-/// that a fast writer needs to refill the pipe.
+/// How long `rondo batch` waits for more input from a pipe before it sends the operations that it has read so far. It
+/// is just long enough for a fast writer to refill the pipe.
 pub(crate) const BATCH_WAITS_FOR_MORE: Duration = Duration::from_millis(2);
 /// Longest line of a `rondo batch` input, in bytes: the largest key and value in base64, plus a margin.
 pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -1,4 +1,5 @@
-//! Describes in words how many nodes the cluster can lose. [`Availability`] computes it.
+//! Formats messages about the cluster's fault tolerance, such as how many nodes it can lose. [`Availability`] computes
+//! the numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -42,7 +42,7 @@ pub(crate) struct Member<'a> {
 pub(crate) struct RingFacts<'a> {
     /// The members that hold no keys.
     pub(crate) keyless: Vec<&'a str>,
-    /// The number of virtual nodes for which a majority of the replicas is not known to be reachable.
+    /// The number of virtual nodes that may lack a quorum: at most half of their replicas are known to be reachable.
     pub(crate) vnodes_below_quorum: usize,
 }
 
@@ -95,7 +95,7 @@ impl Summary {
 /// Cluster-wide facts that the descriptions of some problems need.
 struct Facts<'a> {
     absent: &'a Names<'a>,
-    /// The time until all members have caught up; zero if unknown.
+    /// The estimated time until every member is in sync with the other replicas of its keys; zero if unknown.
     time_left: Duration,
     keeps_quorum: bool,
 }

@@ -1,8 +1,9 @@
-//! Watches the shards: an unresponsive shard first makes the node unready, and later aborts the process.
+//! Supervises the shards: an unresponsive shard first makes the node unready, and later causes the process to abort.
 //!
-//! Each executor signals a heartbeat (tick) many times per second. One second without a tick means that its requests
-//! are stalled. After ten seconds only a restart helps, and the other replicas take over. If a shard fails outright,
-//! the process aborts without that wait.
+//! Each shard's thread signals a heartbeat (tick) many times per second. One second without a tick means that the
+//! shard's requests are stalled, so the node reports itself as unready. After ten seconds only a restart helps, so the
+//! process aborts and the other replicas take over. If a shard fails outright, the process aborts without waiting ten
+//! seconds.
 //!
 //! [`Watchdog`] makes the decisions without I/O; the thread at the end of this file acts on them.
 
@@ -20,7 +21,8 @@ use crate::limits::{
 };
 use crate::logging;
 
-/// The lifecycle stage of this process's node. Other threads access the node through it.
+/// Tracks whether this process's node is starting, serving or stopped. Other threads use this object to access the node
+/// while it is serving.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     stage: RwLock<LifecycleStage>,
@@ -66,8 +68,8 @@ impl Lifecycle {
         before
     }
 
-    /// Waits until the shards have recovered, for at most [`RECOVERY_AWAITED`]. Recovery usually takes less than a
-    /// second.
+    /// Waits until the shards of a starting node have recovered their data from disk, for at most [`RECOVERY_AWAITED`].
+    /// Recovery usually takes less than a second.
     pub(crate) async fn recovered(&self) {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(StartStep::Recovering))).await;
     }
@@ -120,8 +122,9 @@ impl Watchdog {
         Watchdog { awake_since: now, looked_at: now }
     }
 
-    /// Checks `ages`, the time since each shard's last heartbeat. Returns the index of the shard that has been silent
-    /// longest, and for how long. Returns `None` if that time is too short to make the node unready.
+    /// Finds the shard that has been unresponsive longest. `ages` holds the time since each shard's last heartbeat.
+    /// Returns that shard's index and how long it has been unresponsive, or `None` if that is less than
+    /// `TICK_AGE_UNREADY`.
     fn check(&mut self, now: Instant, ages: &[Duration]) -> Option<(usize, Duration)> {
         // After this process was stopped or suspended, the missing ticks are not the fault of the shards.
         if now.duration_since(self.looked_at) >= TICK_AGE_UNREADY {

@@ -44,8 +44,8 @@ pub(super) fn is_host_name(name: &str) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ListenAt {
     pub(crate) first: SocketAddr,
-    /// Further addresses to which the listener's host name resolves. The listener also binds those that belong to this
-    /// machine.
+    /// Further addresses to which the listener's host name resolves. The listener binds each of them too, if this
+    /// machine has that address.
     pub(crate) beside: Vec<SocketAddr>,
 }
 

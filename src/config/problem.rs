@@ -22,7 +22,8 @@ pub(crate) struct Problems {
     file: PathBuf,
     text: String,
     told: Vec<String>,
-    /// True if no problem is in the configuration file. The problems are then reported as a command-line usage error.
+    /// True if all problems are in the flags, and none in the configuration file. The problems are then reported as a
+    /// command-line usage error.
     pub(crate) is_usage: bool,
     /// The number of transient configuration problems, such as a host name that does not resolve yet. They may
     /// disappear by the next start.
@@ -88,8 +89,9 @@ impl Problems {
         if self.told.is_empty() { Ok(value) } else { Err(self) }
     }
 
-    /// Gives a hint for a TOML syntax error. Describes the first invisible or look-alike Unicode character in the line
-    /// that contains the byte `offset`. Returns `None` if there is none, or if the file is valid TOML.
+    /// Looks for a likely cause of the TOML syntax error at byte `offset`: an invisible or look-alike Unicode character
+    /// in that line. Returns a description of the first such character. Returns `None` if the line has none, or if the
+    /// file is valid TOML.
     fn odd_character_near(&self, offset: usize) -> Option<String> {
         DeTable::parse(&self.text).err()?;
         let (before, after) = self.text.split_at_checked(offset)?;

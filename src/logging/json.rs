@@ -1,6 +1,7 @@
-//! Formats a log line as a JSON object: time, level, area, message and the event's fields.
+//! Formats a log line as a JSON object: time, level, area (the module that logged it), message and the event's fields.
 //!
-//! The JSON formatter of `tracing-subscriber` cannot produce these released field names.
+//! The field names are part of rondo's released interface, and the JSON formatter of `tracing-subscriber` cannot
+//! produce them.
 
 use std::fmt::{self, Debug};
 

@@ -20,8 +20,8 @@ use crate::limits::LOG_TAKEN_WITHIN;
 static STDERR: OnceLock<LineWriter> = OnceLock::new();
 static STDOUT: OnceLock<LineWriter> = OnceLock::new();
 
-/// Starts the writer threads, so that output never blocks on a slow reader. Notices of dropped lines and panic messages
-/// use `format`.
+/// Starts the threads that write standard error and standard output, so that no other thread blocks on a slow reader.
+/// `format` is the format of panic messages, and of the notices that report dropped log lines.
 pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     let missing =
         move |lines| line(format, "WARN", &format!("{lines} log lines were dropped: the log output was too slow"));
@@ -77,7 +77,8 @@ impl Write for Lines {
     }
 }
 
-/// The panic hook. Unlike the standard library's, it does not block on a slow reader. It ignores the log levels.
+/// The panic hook, which logs the panic regardless of the log levels. Unlike the standard library's hook, it does not
+/// block if the reader of standard error is slow.
 fn log_panic(format: LogFormat, panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("without a name");

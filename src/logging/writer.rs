@@ -1,7 +1,8 @@
-//! A thread that writes lines, so that no other thread waits for a slow reader.
+//! A thread that writes log lines from a queue, so that no other thread waits for a slow reader of the output.
 //!
-//! A reader may block for any time: a hanging log driver, a paused pipe, a terminal after Ctrl-S. The queue then fills,
-//! further lines are dropped and counted, and a notice marks the gap as soon as lines are read again.
+//! The reader may stall for any time: a hanging log driver, a paused pipe, a terminal after Ctrl-S. The queue then
+//! fills, and further lines are dropped and counted. When the reader resumes, the thread writes a notice of how many
+//! lines are missing.
 
 use std::fs::File;
 use std::io::{self, Write};

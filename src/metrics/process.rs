@@ -47,14 +47,15 @@ impl Process {
     }
 }
 
-/// Parses the number after `name` at the start of a line.
+/// Finds the first line of `text` that starts with `name`, and parses the number that follows. Returns 0 if there is
+/// none.
 fn number_of(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
-/// User and system time of the whole process, including threads that have ended. `/proc` always reports 100 ticks per
-/// second, whatever the kernel's own tick rate.
+/// Parses the user and system CPU time of the whole process from `stat`, the text of its `/proc` stat file. The time
+/// includes threads that have ended. `/proc` always counts in ticks of 1/100 s, whatever the kernel's own tick rate.
 fn ticks_of(stat: &str) -> Duration {
     // The process name is in parentheses and may contain any character; `utime` and `stime` are the 12th and 13th
     // fields after it.
