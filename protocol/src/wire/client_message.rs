@@ -4,8 +4,8 @@
 //! with an impossible request, such as an empty key or an oversized value, becomes [`Decoded::Refused`] or a refused
 //! item of a batch. In that case the connection stays open.
 //!
-//! Each request contains its keyspace and key contiguously (the routed form), so the key's token is computed from the
-//! read buffer without a copy.
+//! A request holds its keyspace name and key next to each other, which is called the routed form of the key. The key's
+//! token can therefore be computed from the read buffer without a copy.
 
 use bytes::Bytes;
 
@@ -54,7 +54,8 @@ numbered! {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BatchRequest {
     pub kind: BatchKind,
-    /// The options shared by all items. Each valid item also holds a copy of them.
+    /// The options that apply to all requests of the batch. Each valid request in `items` also holds a copy of the
+    /// options.
     pub options: RequestOptions,
     /// The requests of the batch. An invalid item is decoded as a refusal, and does not affect the other items.
     pub items: Vec<Result<DataRequest, Refusal>>,

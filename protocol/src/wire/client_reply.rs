@@ -56,7 +56,8 @@ numbered! {
     }
 }
 
-/// The fixed-size header of every answer, both to clients and to peers that have forwarded a request.
+/// The fixed-size header of every answer for one key. Answers to clients have this header, and so do answers to peers
+/// that have forwarded a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct AnswerHead {
     pub(super) status: Status,
@@ -120,7 +121,8 @@ impl AnswerHead {
         }
     }
 
-    /// The reason of a refusal, and when a retry may help.
+    /// Decodes the header of a refusal. Returns the reason, and the delay after which a retry may help if the header
+    /// has one.
     pub(super) fn refusal(&self) -> Result<(Refusal, Option<Duration>), DecodeError> {
         let unknown = DecodeError::BadValue { what: "refusal", found: self.detail.into() };
         let refusal = Refusal::from_number(self.detail).ok_or(unknown)?;
@@ -208,9 +210,9 @@ pub enum DataAnswer {
         /// The causal context: the versions that the coordinating replica has seen. Empty if a batch's reply had no
         /// space for it.
         context: Bytes,
-        /// The number of live versions of the key. If there is more than one, the context covers versions that the
-        /// writer may not know. A put with this context would replace them, so the client should get and merge them
-        /// first.
+        /// The number of live versions of the key. If there is more than one, `context` covers versions that the writer
+        /// may not have seen. A put with that context would replace those versions, so the client should first get and
+        /// merge them.
         versions: u16,
     },
     /// The change was applied to the register, exactly once.

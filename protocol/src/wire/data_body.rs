@@ -1,7 +1,8 @@
-//! The encoding of data requests: options and items.
+//! The encoding of data requests. A request consists of options and items, where an item is the operation on one key.
 //!
 //! A single request has options and one item. A batch has options, a count and its items. A request that is forwarded
-//! between nodes has the same bytes. An item begins with the lengths of its byte strings, which follow.
+//! between nodes is encoded in the same way. An item consists of the lengths of its byte strings (such as key, context
+//! and value), followed by the strings themselves.
 
 use bytes::Bytes;
 use core::time::Duration;
@@ -20,7 +21,8 @@ pub(super) fn options_bytes(options: &RequestOptions) -> usize {
     if options.ttl.is_some() { 16 } else { 8 }
 }
 
-/// Size of the keyspace name's length prefix at the start of a routed key.
+/// The size in bytes of the prefix of a routed key (a keyspace name followed by a key). The prefix holds the length of
+/// the keyspace name.
 const ROUTED_PREFIX_BYTES: usize = 2;
 
 /// One decoded item of a data request or batch: either a valid request, or the reason why it is refused.
@@ -111,7 +113,8 @@ pub(super) fn read_item(reader: &mut Reader, kind: BatchKind, options: RequestOp
 }
 
 /// Reads a routed key (keyspace length, keyspace, key). A keyspace name that extends past the end of the routed key is
-/// a decoding error. An invalid name length, or a key that is empty or too long, only refuses the request.
+/// a decoding error. A name of invalid length, an empty key or an oversized key is not a decoding error, and yields a
+/// refusal of the request instead.
 fn read_key(reader: &mut Reader, routed_bytes: usize) -> Result<Result<ObjectKey, Refusal>, DecodeError> {
     let routed = reader.bytes(routed_bytes, "routed key")?;
     let Some(prefix) = routed.first_chunk::<ROUTED_PREFIX_BYTES>() else {

@@ -40,8 +40,8 @@ pub struct News {
     pub state: NodeState,
 }
 
-/// The state that a node reports by gossip. Each shard contributes its part, and the node's first shard sends the total
-/// to the cluster.
+/// The state that a node reports by gossip. Each shard reports its own state to the node's first shard, which combines
+/// these reports and gossips the result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeState {
     /// The start time of the node's process, which distinguishes its restarts.
@@ -60,15 +60,16 @@ pub struct NodeState {
     /// The number of virtual nodes in which the node has lost data, and which it does not serve until they are
     /// repaired.
     pub wounded_vnodes: u32,
-    /// The number of pending repair comparisons. One is counted for each replica group and each other replica of it, if
-    /// the two replicas have not compared that group since either was last unreachable.
+    /// The number of pending repair comparisons. A comparison checks one set of keys (those of one virtual node that
+    /// have the same replicas) against one other replica. It is pending if it has not been done since either of the two
+    /// nodes was last unreachable.
     pub pairs_behind: u32,
     pub hint_bytes: u64,
-    /// The topology epoch for which the node has received all the data that the ring change assigns to it. 0 means that
-    /// there is no such epoch.
+    /// The epoch of the node's topology, if the node has received all the data that a ring change in that epoch assigns
+    /// to it. Otherwise 0.
     pub complete: u64,
-    /// The epoch in which the node is ready for the next tombstone sweep (see [`crate::topology::sweeps`]). 0 means
-    /// that it is not ready.
+    /// The epoch of the node's topology, if the node is ready for the next cluster-wide purge of tombstones (see
+    /// [`crate::topology::sweeps`]). Otherwise 0.
     pub settled: u64,
     /// The estimated number of the node's objects that wait to be purged, mostly tombstones. It is reported as at least
     /// 1 while the node serves a change feed.
@@ -159,12 +160,12 @@ impl NodeState {
         }
     }
 
-    /// The troubles that the node reports.
+    /// Returns the health problems that the node reports.
     pub fn troubles(&self) -> Troubles {
         self.details.as_ref().map_or(Troubles::default(), |details| details.troubles)
     }
 
-    /// True if the node lacks no data.
+    /// True if the node has no lost data that awaits repair, and no pending repair comparisons with other replicas.
     pub fn is_whole(&self) -> bool {
         self.wounded_vnodes == 0 && self.pairs_behind == 0
     }

@@ -32,13 +32,14 @@ const MECHANISM_NONE: u8 = 0;
 /// The wire code for authentication by `USER:PASSWORD`. Nodes without users refuse it as malformed.
 const MECHANISM_PASSWORD: u8 = 1;
 
-/// The client name that a node's REST port uses for its own connections to the cluster. Nodes do not count these as
-/// anonymous clients, because the REST port counts its own callers.
+/// The client name that a node's REST server uses for its own connections to the cluster. Nodes do not count these
+/// connections as anonymous clients, because the REST server itself counts the anonymous clients that call it.
 pub const REST_CLIENT_NAME: &str = "rondo-rest";
 
-/// The ALPN protocol name with which a client asks a node for its certificate from the cluster's own authority. The
-/// node presents that certificate even if the operator has configured another one (`tls-cert`). Members use this name
-/// with each other, because they do not know the authority that signed the operator's certificate.
+/// The ALPN protocol name with which a client asks a node to present the certificate signed by the cluster's own
+/// certificate authority. The node does so even if the operator has configured another certificate (`tls-cert`).
+/// Members use this name when they connect to each other, because they do not know the authority that signed the
+/// operator's certificate.
 pub const CLUSTER_CERTIFICATE_ALPN: &[u8] = b"rondo-cluster-ca";
 
 /// The first message of a client.
@@ -131,8 +132,8 @@ fields!(
 pub struct AdminPort {
     /// The admin port's `host:port`. The host may be a wildcard address.
     pub address: Arc<str>,
-    /// The port on which the node listens for clients. If a client has connected to a different port, a port mapping is
-    /// in use, and `address` may lead to a different node.
+    /// The port on which the node listens for clients. A client compares it with the port to which it has connected. If
+    /// the two differ, a port mapping is in use, and the admin `address` may lead to a different node.
     pub client_port: u16,
 }
 

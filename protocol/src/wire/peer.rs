@@ -43,7 +43,7 @@ pub enum PeerMessage {
     },
     /// The answer to `Replicate`. After a refusal nothing has changed.
     Replicated {
-        /// The ticket of the request that this message answers.
+        /// The request ID, copied from the request that this message answers.
         ticket: Ticket,
         outcome: Result<(), Refusal>,
     },
@@ -56,7 +56,7 @@ pub enum PeerMessage {
     },
     /// A replica's answer to `Fetch`. The object that it reports is durable on that replica.
     Fetched {
-        /// The ticket of the request that this message answers.
+        /// The request ID, copied from the request that this message answers.
         ticket: Ticket,
         answer: FetchAnswer,
     },
@@ -68,14 +68,14 @@ pub enum PeerMessage {
         request: Box<DataRequest>,
     },
     Forwarded {
-        /// The ticket of the request that this message answers.
+        /// The request ID, copied from the request that this message answers.
         ticket: Ticket,
         reply: DataReply,
     },
-    /// Tells the receiver that a read has found its copy of `key` stale, and that it should fetch the key from
-    /// `holder`.
+    /// Tells the receiver that a read has found the receiver's copy of `key` to be stale. The receiver should fetch the
+    /// key from the node `holder`.
     Stale { key: ObjectKey, holder: NodeId },
-    /// Asks a replica for the record of a register.
+    /// Asks a replica for its stored Paxos record of a register (a linearizable key).
     RegRead {
         /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
@@ -100,7 +100,7 @@ pub enum PeerMessage {
     },
     /// The answer to `RegRead`, `RegPrepare` and `RegAccept`. Promises and accepted records are durable.
     RegVote {
-        /// The ticket of the request that this message answers.
+        /// The request ID, copied from the request that this message answers.
         ticket: Ticket,
         vote: Vote,
     },
@@ -140,8 +140,8 @@ pub enum PeerMessage {
         /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
         /// request.
         source_state: Box<SourceState>,
-        /// How many of the requested Merkle tree nodes, counted from the end of the request, this answer may cover
-        /// incompletely. These tree nodes may hold further objects.
+        /// The number of requested Merkle tree nodes that this answer may not cover completely. They are the last tree
+        /// nodes in the request, and their token ranges may hold further objects.
         left: u16,
         objects: Vec<KeyedObject>,
         /// The hashes of objects that the requester listed but the answering replica does not have. Hashes are reported
@@ -176,7 +176,7 @@ pub enum PeerMessage {
         /// ID.
         ticket: Ticket,
         group: ReplicaGroup,
-        /// The token range to read, which is within the group's virtual node.
+        /// The token range to read. It is within the virtual node that `group` names.
         tokens: TokenRange,
     },
     Records {
@@ -193,18 +193,18 @@ pub enum PeerMessage {
         ticket: Ticket,
         refusal: Refusal,
     },
-    /// Tells the receiver, a replica of `group`, that the sender holds hints for that group. The receiver should pull
-    /// them.
+    /// Tells the receiver that the sender holds hints (writes kept for an unreachable replica) for the keys in `group`.
+    /// The receiver is a replica of these keys, and should fetch the hints.
     HintsHeld { group: ReplicaGroup, bytes: u64 },
-    /// Confirms to the holder of hints that the sender has pulled them and stored them durably.
+    /// Confirms that the sender has fetched the hints that the receiver held for it, and has stored them durably.
     HintsTaken {
         group: ReplicaGroup,
         /// The sequence number of the last hint that this message confirms. The holder of the hints reported this
         /// number in its first answer when the hints were fetched.
         mark: HintMark,
     },
-    /// Tells the receiver that it was unreachable and may have missed writes, so it should compare its data with the
-    /// sender.
+    /// Tells the receiver that the sender could not reach it for a while. The receiver may have missed writes, so it
+    /// should compare its data with the sender's.
     Missed,
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive,
@@ -219,7 +219,7 @@ pub enum PeerMessage {
         ask: Box<KeyAsk>,
     },
     KeysListed {
-        /// The ticket of the request that this message answers.
+        /// The request ID, copied from the request that this message answers.
         ticket: Ticket,
         answer: KeyAnswer,
     },
@@ -233,7 +233,7 @@ pub enum PeerMessage {
         body: Bytes,
     },
     Called {
-        /// The ticket of the call that this message answers.
+        /// The call ID, copied from the admin call that this message answers.
         ticket: Ticket,
         status: u16,
         /// The response body: JSON of at most [`crate::limits::CALL_BODY_BYTES_MAX`] bytes.

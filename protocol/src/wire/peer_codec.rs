@@ -130,8 +130,9 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
     Ok(())
 }
 
-/// Generates the codec of the peer messages from their fields, in order. Each opcode has the name of its message. A
-/// field after a semicolon was added in a later version.
+/// Generates the encoder and decoder of the peer messages from a list of each message's fields, in wire order. A
+/// message's opcode has the same name as the message. A field after a semicolon was added in a later protocol version:
+/// the generated encoder skips it, and the decoder gives it its default value.
 macro_rules! messages {
     ($($name:ident { $($field:ident),* $(; $later:ident)? })*) => {
         fn opcode_of(message: &PeerMessage) -> Opcode {

@@ -52,8 +52,8 @@ pub struct PeerWelcome {
     pub greeting: PeerGreeting,
 }
 
-/// The first message of a node that wants to become a member. It is repeated until the node is admitted. A node that is
-/// not a member itself answers with its own `PeerJoin`.
+/// The first message of a node that wants to become a member. The node repeats the message until it is admitted. If the
+/// receiver is not a member either, it answers with its own `PeerJoin`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerJoin {
     /// The name of the cluster to join.
@@ -118,7 +118,8 @@ fields!(PeerJoin: cluster, cluster_id, former, member);
 fields!(PeerAdmitted: topology);
 fields!(PeerProof: proof);
 
-/// Generates `encode` for handshake messages. Each is a frame of its own, whose opcode has the name of the type.
+/// Generates the `encode` method of each listed handshake message type. The method writes the message as one frame,
+/// whose opcode has the same name as the type.
 macro_rules! frames {
     ($($name:ident),*) => {$(
         impl $name {

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use core::time::Duration;
 use std::sync::Arc;
 
-/// The coordinator, epoch and quorum counts of a request. Part of every reply for a key.
+/// Describes how a request was executed: its coordinator, topology epoch and quorum counts. Part of every reply for a
+/// key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Receipt {
     /// The epoch in which the request was executed.
@@ -71,8 +72,8 @@ pub enum DataReply {
         token_low: u32,
         object: EncodedObject,
     },
-    /// The result of a successful register edit. It is returned to the requester inside the node, and has no wire
-    /// encoding.
+    /// The result of a successful `Edit` request, which applies a function to a register (a linearizable key). The
+    /// result is returned to the requester inside the node, and has no wire encoding.
     Edited { receipt: Receipt, answer: Bytes },
     /// The result of a `WatchGet` request, which reads a watched key. The inner `reply` is `Found` or `NotFound`.
     Watched { identity: StateIdentity, reply: Box<DataReply> },
@@ -161,8 +162,9 @@ numbered! {
         /// The keyspace's conflict policy does not support this operation. Registers accept only register changes as
         /// writes, and other keys accept only puts and deletes.
         OtherPolicy = 20,
-        /// The register no longer remembers whether this change was applied by an earlier attempt. If the change was
-        /// sent only once, nothing has happened. The client should read the key and send a new change.
+        /// The register (a linearizable key) no longer remembers whether an earlier attempt of this change was applied.
+        /// If there was no earlier attempt, the change has had no effect. The client should read the key and send a new
+        /// change.
         NotRemembered = 21,
         /// The time to live is 0, longer than the keyspace allows, or set for a request that writes no value.
         BadTtl = 22,

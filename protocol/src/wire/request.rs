@@ -130,7 +130,8 @@ pub enum DataRequest {
     },
 }
 
-/// A change of a register. It is applied once, however often it is retried. All retries are identical.
+/// A client's request to change a register (a linearizable key). The change is applied once, however often it is
+/// retried. Each retry must be identical to the first attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     /// A random number that identifies the client. It stays the same as long as the client keeps its sequence counter
@@ -138,9 +139,10 @@ pub struct Change {
     pub client: u64,
     /// The sequence number of the change, which grows with each change of this client.
     pub number: u64,
-    /// A topology epoch that the client knew when it first sent this change, or 0 if it knew none. It serves to detect
-    /// duplicates: if the register has forgotten the outcomes of any changes since that epoch, an earlier attempt of
-    /// this change may be among them.
+    /// A topology epoch that the client knew when it first sent this change, or 0 if it knew none. No attempt of this
+    /// change can be older than that epoch. A register remembers only a limited number of changes in order to detect
+    /// retries. If it has forgotten any change since that epoch, it cannot tell whether this change was already
+    /// applied.
     pub since: u64,
     /// The context from the last reply that the client received for the key. Empty if there was no such reply.
     pub context: Bytes,

@@ -29,7 +29,7 @@ pub struct TopologyNode {
     pub up: bool,
 }
 
-/// How much of its data a node has compared with the other replicas.
+/// A node's repair progress: how much data it has lost, and how many comparisons with other replicas are pending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncState {
     /// The number of virtual nodes in which the node lacks data, and which it does not serve until they are repaired.

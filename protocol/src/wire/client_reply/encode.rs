@@ -38,7 +38,7 @@ fn encode_watch_get_reply(request_id: u32, identity: &StateIdentity, reply: &Dat
 }
 
 /// Like `encode_data_reply`, but for a reply built from a local object that stays in memory. `kept` caches the checksum
-/// of the object's value. It must be 0 initially, and reset to 0 whenever the value changes.
+/// of the object's value. The caller must initialise `kept` to 0, and reset it to 0 whenever the value changes.
 pub fn encode_own_copy(request_id: u32, reply: &DataReply, kept: &AtomicU32, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     let value_bytes = append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);

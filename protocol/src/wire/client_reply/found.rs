@@ -1,7 +1,8 @@
-//! Parses the common reply to a get in place in the read buffer, for clients that inspect the value without keeping it.
+//! Parses the most common reply to a get, one with a single value, directly in the read buffer. This is for clients
+//! that inspect the value without keeping it.
 //!
-//! This is faster than `decode_reply`, which returns slices that keep the buffer alive. Counting their references and
-//! allocating their list takes longer than reading them.
+//! It is faster than `decode_reply`, which returns a list of reference-counted slices of the buffer. Updating the
+//! reference counts and allocating the list takes longer than parsing the reply.
 
 use super::{HEAD_BYTES, Status};
 use crate::encoding::DecodeError;
@@ -21,8 +22,8 @@ pub struct FoundValue<'a> {
 }
 
 impl FoundValue<'_> {
-    /// Verifies the frame's checksum. A client may skip this only if the value itself shows that it is intact and
-    /// answers the right request.
+    /// Verifies the frame's checksum. A client may skip this check only if it can tell from the value's content that
+    /// the value is intact and belongs to the right request.
     ///
     /// # Errors
     /// The frame is damaged. The rest of the stream cannot be decoded.
