@@ -49,7 +49,7 @@ impl AnswerOutcome {
     }
 }
 
-/// The index of a keyspace's entry in the shard's list of reply counters.
+/// Identifies a keyspace by its index in the shard's list of per-keyspace reply counters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KeyspacePlace(u8);
 

@@ -52,8 +52,8 @@ impl Connections {
         self.unflushed >= CONNECTION_BYTES_MAX
     }
 
-    /// Returns the connections to close: those that are stalled, and those whose time to read their final message is
-    /// up.
+    /// Returns the connections to close because of a timeout. Either the client has left a frame incomplete or replies
+    /// unread for too long, or its time to read the connection's final message is up.
     pub(super) fn stalled(&mut self, now: Instant) -> Vec<Ticket> {
         let limit = if self.is_under_pressure() { STALL_LIMIT_SHORT } else { STALL_LIMIT };
         let mut overdue = Vec::new();
@@ -67,8 +67,8 @@ impl Connections {
         overdue
     }
 
-    /// If the buffers exceed their limit, returns the connection to evict: the one with the largest product of buffered
-    /// bytes and time.
+    /// If the buffers of all connections together exceed their limit, returns the connection to evict. That is the
+    /// connection with the largest product of its buffered bytes and their age.
     pub(super) fn largest(&mut self, now: Instant) -> Option<Ticket> {
         if self.buffered <= BUFFERED_BYTES_MAX {
             return None;
@@ -111,7 +111,8 @@ impl Connections {
         self.count(client, now);
     }
 
-    /// Queues `client` for [`Connections::next_listed`], so that its replies are sent and its task is woken.
+    /// Adds `client` to the queue that [`Connections::next_listed`] drains. The event loop then sends the connection's
+    /// replies and wakes the async task that owns its socket.
     pub(super) fn list(&mut self, client: Ticket) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if connection.stage != ConnectionStage::Gone && !core::mem::replace(&mut connection.is_listed, true) {
@@ -119,8 +120,8 @@ impl Connections {
         }
     }
 
-    /// True if `client` can no longer receive replies but has commands that are ready to run. Such a detached
-    /// connection has no socket task that would schedule it.
+    /// True if `client` can no longer receive replies but has commands that are ready to run. The caller must schedule
+    /// such a connection itself, because no socket event will do so.
     pub(super) fn wants_detached_turn(&self, client: Ticket) -> bool {
         let wants_turn = |connection: &Connection| connection.next_work(self.is_under_pressure()) == Next::Turn;
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))

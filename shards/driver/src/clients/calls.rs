@@ -60,7 +60,7 @@ impl From<BatchKind> for RequestKind {
     }
 }
 
-/// A client's frame, with one request or a batch, that awaits its reply.
+/// The state of one client frame that awaits its reply. The frame holds a single request or a batch.
 #[derive(Debug)]
 pub(super) struct Call {
     /// The connection on which the frame arrived.
@@ -81,8 +81,8 @@ pub(super) struct Call {
     pub(super) batch: Option<Box<Batch>>,
     /// The key listing query that the batch's items belong to, if any.
     pub(super) query: Option<Box<KeyQuery>>,
-    /// Copies of the started requests, by item index. Kept only if they must be [retried](super::retry) when a shard's
-    /// core is busy.
+    /// Copies of this frame's started requests, by their index in the batch. They are kept only for requests that this
+    /// shard [retries](super::retry) itself when the shard that owns the key is busy.
     pub(super) kept: Vec<ClientRequest>,
 }
 
@@ -103,7 +103,7 @@ pub(super) enum CallAnswers {
 }
 
 impl Call {
-    /// Creates a call for a frame with a single request.
+    /// Creates the state of an unanswered client frame that holds a single request.
     #[inline]
     pub(super) fn new(
         (client, request_id): (Ticket, u32),
@@ -177,8 +177,8 @@ pub(super) fn refused(refusal: Refusal) -> DataReply {
     DataReply::Refused { refusal, retry_after: None }
 }
 
-/// Identifies the shard, client frame and batch item that an answer must be delivered to. It travels with the request,
-/// encoded as an [`Origin`], and the protocol core returns it with the answer.
+/// The return address of a request: the shard, client frame and batch item to which its answer must be delivered. The
+/// address travels with the request, encoded as an [`Origin`], and the protocol core returns it with the answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Destination {
     /// The shard that owns the client's connection.

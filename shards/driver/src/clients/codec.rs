@@ -15,7 +15,8 @@ pub(super) enum Codec {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Demand {
     pub(super) wish: Wish,
-    /// Bytes of input, commands and replies that are kept outside the buffers of the connection.
+    /// The bytes of input, commands and replies that the Redis layer holds for this connection, in addition to the
+    /// connection's receive and send buffers.
     pub(super) bytes: usize,
     /// True if received commands are still unanswered.
     pub(super) has_work: bool,
@@ -31,8 +32,8 @@ pub(super) enum Wish {
     #[default]
     Input,
     Turn,
-    /// Process the connection's commands regardless of limits, because other clients' scripts wait for this connection
-    /// or because doing so frees memory.
+    /// The connection's commands must be processed even if it is over its limits. Either other clients' scripts wait
+    /// for this connection, or processing the commands frees memory.
     UrgentTurn,
     /// The connection waits for an answer, for a keyspace to be created, or for request capacity. Each of these events
     /// schedules the connection again.

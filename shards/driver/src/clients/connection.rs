@@ -23,7 +23,7 @@ use super::codec::{Codec, Wish};
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
 use crate::outgoing::Outgoing;
 
-/// The event that a connection waits for.
+/// The event that a client connection needs before it can make progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
     /// The connection waits for bytes from the client.
@@ -47,13 +47,14 @@ pub(super) struct Connection {
     /// Received bytes that are not processed yet.
     pub(super) incoming: BytesMut,
     pub(super) outgoing: Outgoing,
-    /// The remaining items of a partly started batch.
+    /// The items of the client's current batch request that have not been started yet.
     pub(super) rest: Option<Box<RestOfBatch>>,
     /// The number of this connection's requests in progress.
     pub(super) in_flight: usize,
     /// The number of gets in progress.
     pub(super) gets: usize,
-    /// Bytes of the connection's requests in progress and incomplete batch replies.
+    /// The bytes held by the connection's requests in progress, and by the answers already collected for its unfinished
+    /// batches.
     pub(super) request_bytes: usize,
     /// Expected size of a get's reply, in bytes.
     answer_bytes: usize,
@@ -66,8 +67,8 @@ pub(super) struct Connection {
     pub(super) sent_at: Instant,
     /// True if requests were left unprocessed the last time that the event loop served this connection.
     pub(super) is_behind: bool,
-    /// True if the connection is in the queue of connections to send to or wake, which
-    /// [`Clients::next_listed`](super::Clients::next_listed) drains.
+    /// True if the connection is queued to have its replies sent or its reading resumed.
+    /// [`Clients::next_listed`](super::Clients::next_listed) drains that queue.
     pub(super) is_listed: bool,
     /// True if the connection's replies are held back for batching until
     /// [`Clients::release_replies`](super::Clients::release_replies) is called.

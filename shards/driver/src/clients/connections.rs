@@ -38,7 +38,7 @@ pub(super) struct Connections {
     pub(super) repeated: Vec<Repeated>,
     received: ReceiveBuffer,
     pub(super) lone_gets: LoneGets,
-    /// Reusable buffer for the keys of the current batch of gets.
+    /// Reusable buffer in which the keys of the current batch of gets are joined with their keyspace name.
     pub(super) routed_keys: Vec<u8>,
     /// Empty send buffers for reuse.
     pub(super) spare: Vec<Vec<u8>>,
@@ -48,8 +48,8 @@ pub(super) struct Connections {
     /// The connections whose replies have been held back since the last [`Connections::release_replies`], without
     /// duplicates.
     pub(super) held: Vec<Ticket>,
-    /// Decoded requests that wait to be returned by [`Connections::next_binary`]. The queue holds at most one batch of
-    /// gets.
+    /// Requests that were decoded from a batch of gets and could not be answered from memory.
+    /// [`Connections::next_binary`] returns them one at a time. The queue holds the requests of at most one batch.
     pub(super) begun: VecDeque<ClientWork>,
     /// Replies whose latency is not recorded yet.
     pub(super) answered: Vec<Answered>,
@@ -58,7 +58,7 @@ pub(super) struct Connections {
     pub(super) unflushed: usize,
     /// Bytes in the receive and send buffers of all connections.
     pub(super) buffered: usize,
-    /// Bytes of requests in progress and of incomplete batch replies.
+    /// The bytes held by all requests in progress, and by the answers already collected for unfinished batches.
     pub(super) request_bytes: usize,
     pub(super) turn: TurnProgress,
     /// Threshold for slow requests: those that take at least this long are recorded in `slow`.
@@ -67,8 +67,8 @@ pub(super) struct Connections {
     pub(super) counters: ClientCounters,
 }
 
-/// Tracks how many requests one connection has started while the event loop is serving it, and the batch size for its
-/// gets.
+/// The progress of the one connection that the event loop is currently serving: how many requests it has started, and
+/// how many gets to decode in its next batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TurnProgress {
     pub(super) begun: usize,
@@ -112,7 +112,8 @@ impl Connections {
         }
     }
 
-    /// Counts a new connection as opened or refused. Returns false if the shard is at its connection limit.
+    /// Returns true if the shard is below its connection limit and can accept a new connection. Counts the connection
+    /// as opened or refused accordingly.
     pub(super) fn admit(&mut self) -> bool {
         let is_admitted = self.all.len() < self.connections_max;
         *if is_admitted { &mut self.counters.opened } else { &mut self.counters.refused } += 1;
@@ -145,7 +146,7 @@ impl Connections {
         self.received.room(self.all.get(client).map_or(&[], |connection| &connection.incoming))
     }
 
-    /// Starts a processing turn for `client` with the bytes that were read into [`Connections::room`]. Returns the
+    /// Starts serving `client` with the bytes that were read into the buffer from [`Connections::room`]. Returns the
     /// number of new bytes.
     pub(super) fn take_received(&mut self, client: Ticket, now: Instant) -> usize {
         self.turn = TurnProgress::default();
@@ -160,7 +161,8 @@ impl Connections {
         fresh
     }
 
-    /// Returns the next request of a binary-protocol client, skipping gets that `own` answers directly from memory.
+    /// Returns the next request of a client of the binary protocol. Gets that can be answered from this shard's
+    /// in-memory objects (`own`) are answered directly and not returned.
     #[inline]
     pub(super) fn next_binary(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         loop {
@@ -194,7 +196,7 @@ impl Connections {
         }
     }
 
-    /// Ends the processing turn of `client`. Unprocessed input stays in the connection's buffer.
+    /// Stops serving `client` for now. Its unprocessed input stays in its buffer until the event loop serves it again.
     pub(super) fn end_turn(&mut self, client: Ticket, now: Instant) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if self.turn.begun != 0 {

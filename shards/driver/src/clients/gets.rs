@@ -1,7 +1,7 @@
-//! Consumes gets in batches from the front of a receive buffer, in either protocol.
+//! The fast path for gets, in both client protocols: decodes them in batches at the front of a receive buffer.
 //!
-//! Most gets can be answered immediately from this shard's in-memory copies. Those are not split off the buffer and not
-//! tracked as calls. The remaining gets become regular requests.
+//! Most gets can be answered immediately from the objects that this shard holds in memory. Such gets are neither split
+//! off the buffer nor tracked as requests in progress. The other gets become regular requests.
 
 use core::sync::atomic::AtomicU32;
 
@@ -58,7 +58,8 @@ pub(super) trait GetCodec {
     /// that `input` does not hold in routed form (with their keyspace).
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize;
 
-    /// True if a get for this token can be answered now; false if it must wait for earlier commands.
+    /// True if a get of the key with this token can be answered now. False if the get must wait for earlier commands of
+    /// its connection.
     fn may_answer(&self, token: Token) -> bool;
 
     fn reply(&mut self, request_id: u32, answer: &OwnAnswer<'_>, out: &mut Vec<u8>);
@@ -152,7 +153,7 @@ impl Connections {
         taken
     }
 
-    /// Counts gets of one keyspace that have found a value.
+    /// Records `count` gets of one keyspace that have found a value, for the reply counters and the latency metrics.
     fn note_gets(&mut self, keyspace: KeyspacePlace, count: u32, now: Now) {
         if count != 0 {
             self.answers.count_found(keyspace, count);

@@ -1,8 +1,8 @@
-//! Batches the replies to a client's gets into one send when another shard answers some of them.
+//! Combines the replies to a client's gets into one socket write, even if another shard answers some of the gets.
 //!
-//! A client that does not know the ring sends gets for the keys of all shards on one connection. An extra send costs
-//! more than forwarding the gets to their shard. So replies from this shard's memory are held until another shard's
-//! first answer arrives, or until the next tick.
+//! A client that does not know the ring sends gets for the keys of all shards on one connection. This shard answers the
+//! gets of its own keys immediately, and forwards the others. Sending the early replies separately would cost more than
+//! the forwarding does. So they are held until another shard's first answer arrives, or until the next tick.
 
 use rondo_protocol::ring::{Token, shard_of};
 use rondo_protocol::ticket::Ticket;

@@ -15,8 +15,8 @@ use crate::outgoing::KEPT_BYTES_MAX;
 /// The same limit applies to the reply bytes encoded in one event loop turn. Copying and checksumming that much takes
 /// about half a millisecond.
 pub const CONNECTION_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum bytes in the receive and send buffers of all connections: five of the largest frames. Above the limit, the
-/// connection that has buffered the most for the longest time is closed.
+/// Maximum bytes in the receive and send buffers of all connections: five times the maximum frame size. Above the
+/// limit, the shard closes the connection with the largest product of its buffered bytes and their age.
 pub const BUFFERED_BYTES_MAX: usize = 5 * FRAME_BODY_BYTES_MAX;
 /// Threshold of memory pressure, in buffered bytes. Above it, connections with unsent replies start no further
 /// requests, and slow clients are closed sooner.
@@ -31,8 +31,8 @@ pub const WRITES_BYTES_MAX: usize = REQUESTS_BYTES_MAX / 4 * 3;
 pub const KEYSPACES_COUNTED_MAX: usize = 32;
 /// Number of slowest requests kept for each report; further slow requests are only counted.
 pub const SLOW_REQUESTS_KEPT: usize = 5;
-/// Maximum number of frames and batch items that a connection may start in one scheduling turn. This many small gets
-/// take less than a millisecond.
+/// Maximum number of frames and batch items that a connection may start before the event loop moves on to other
+/// connections. This many small gets take less than a millisecond.
 pub const TURN_REQUESTS_MAX: usize = 256;
 /// Initial estimate of a get's reply size in bytes, used until the connection has had a reply.
 pub const ANSWER_BYTES_FIRST: usize = 64 * 1024;
@@ -53,8 +53,9 @@ pub const ENDING_LIMIT_AT_STOP: Duration = Duration::from_millis(250);
 /// Maximum number of keys that `KEYS` and `DBSIZE` examine. These commands are meant for operators' tools, and they
 /// slow down other requests.
 pub const REDIS_LIST_KEYS_MAX: usize = 100_000;
-/// Time limit of `KEYS` and `DBSIZE`, equal to the default request timeout. It is needed because each page of the
-/// listing can hold few keys when nodes are busy or most keys belong to other keyspaces.
+/// Time limit of `KEYS` and `DBSIZE`, equal to the default request timeout. A limit on the number of keys alone would
+/// not bound their time. They list keys page by page, and a page can hold few keys when nodes are busy or most keys
+/// belong to other keyspaces.
 pub const REDIS_LIST_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// How long `FLUSHDB` keeps deleting keys before it stops and tells the client to repeat the command. Equal to the
 /// maximum request timeout.
@@ -67,8 +68,8 @@ pub const REDIS_REPEAT_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long the first command on a Redis database waits for its keyspace to be created. Equal to the default request
 /// timeout.
 pub const KEYSPACE_CREATED_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
-/// Maximum number of writes by Lua scripts that are in flight on one key. The shard that owns the key can apply this
-/// many in two Paxos attempts.
+/// Maximum number of unanswered writes by Lua scripts on one key. It is twice the number of writes that the shard that
+/// owns the key can apply in one Paxos attempt.
 pub const SCRIPT_CHANGES_MAX: usize = 2 * REGISTER_CLIENTS_MAX;
 /// Maximum number of scripts in a single-key transaction. The interpreter runs them back to back, which blocks other
 /// clients' scripts for 30 ms if each uses up its instruction budget.
@@ -85,8 +86,8 @@ pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
 /// Size of a buffer that holds the keys of consecutive `SET` commands, in bytes: enough for a typical pipeline.
 pub const KEY_ARENA_BYTES: usize = 512;
-/// Maximum number of operations on one key that are combined into one request. Equal to the number of requests that a
-/// connection may start in one turn.
+/// Maximum number of Redis operations on one key that are combined into one request. Equal to the number of requests
+/// that a connection may start before the event loop moves on to other connections.
 pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
 /// Maximum total reply bytes when several Redis operations on one key are combined into one request. The first
 /// operation is always included, whatever its size. Operations that do not fit are left to the next request.

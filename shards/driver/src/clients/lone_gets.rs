@@ -1,7 +1,8 @@
-//! Collects gets from clients that send one request at a time, so that their keys can also be looked up in a batch.
+//! Batches key lookups across connections, for clients that send only one get at a time.
 //!
-//! A lookup stalls on memory four times in a row: for the index, entry, key and object. In a batch these stalls
-//! overlap. A connection's input is only postponed within one turn of the event loop, and is then processed as usual.
+//! A lookup has four cache misses in a row: in the index, its entry, the key and the object. In a batch, the cache
+//! misses of different keys overlap. To form a batch, a connection's get is postponed while other connections are read.
+//! The get is then processed as usual, still in the same iteration of the event loop.
 
 use std::collections::VecDeque;
 
@@ -17,13 +18,14 @@ use super::{Connections, LocalReads};
 #[derive(Debug, Default)]
 pub(super) struct LoneGets {
     clients: VecDeque<Ticket>,
-    /// The tokens of the keys that are not prefetched yet.
+    /// The tokens of the postponed gets whose objects have not been prefetched into the CPU cache yet.
     tokens: Vec<Token>,
 }
 
 impl Connections {
-    /// If the input of `client` is exactly one get, postpones it for a batched lookup, ends the connection's turn and
-    /// returns true. In that case [`Connections::next_postponed`] must be called before replies are sent.
+    /// Postpones the input of `client` if it is exactly one get in the binary protocol, so that the key is looked up in
+    /// a batch with other connections' keys. Returns true if the get was postponed. The caller must then stop serving
+    /// this connection, and call [`Connections::next_postponed`] before it sends replies.
     pub(super) fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         let Some(connection) = self.all.get_mut(client) else { return false };
         if connection.codec.is_redis() || connection.rest.is_some() {
@@ -39,12 +41,13 @@ impl Connections {
         true
     }
 
-    /// True if the postponed gets make a full batch.
+    /// True if enough gets have been postponed to look up their keys as one full batch.
     pub(super) fn has_many_postponed(&self) -> bool {
         FETCHED_TOGETHER_MAX <= self.lone_gets.clients.len()
     }
 
-    /// Resumes the next connection whose get was postponed: starts a processing turn for it without reading new input.
+    /// Returns the next connection whose get was postponed for a batched lookup, and starts serving it again without
+    /// reading new input.
     pub(super) fn next_postponed(&mut self, now: Instant, own: &impl LocalReads) -> Option<Ticket> {
         let client = self.lone_gets.clients.pop_front()?;
         if !self.lone_gets.tokens.is_empty() {

@@ -1,13 +1,13 @@
 //! Decides how many gets of a connection are decoded and prefetched together.
 //!
-//! A batch ends at the first get that cannot be answered from memory, because the answer to that get may be large. The
-//! gets behind it must then be decoded again. To limit this wasted work, batches are large while most gets are answered
-//! from memory, and small otherwise.
+//! A batch ends at the first get that cannot be answered from memory. That get's answer may be large, so the later gets
+//! wait for it, and must be decoded again in the next batch. To limit this wasted work, batches are large while most
+//! gets are answered from memory, and small otherwise.
 
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-/// The number of gets to decode and prefetch in the next batch, from 1 to [`FETCHED_TOGETHER_MAX`]. Each turn starts at
-/// the maximum.
+/// The number of gets to decode and prefetch in the next batch, from 1 to [`FETCHED_TOGETHER_MAX`]. It is reset to the
+/// maximum whenever the event loop starts serving a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lookahead(usize);
 

@@ -148,14 +148,14 @@ impl Clients {
         self.connections.room(client)
     }
 
-    /// Starts a processing turn for `client` with the newly received bytes. `fresh` may be empty, to continue with
-    /// input left from an earlier turn.
+    /// Starts serving `client` with the newly received bytes `fresh`. `fresh` may be empty, to continue with input that
+    /// was left unprocessed earlier.
     pub fn receive(&mut self, client: Ticket, fresh: &[u8], now: Instant) {
         self.room(client).extend_from_slice(fresh);
         self.take_received(client, now);
     }
 
-    /// Starts a processing turn for `client` with the bytes that were read into [`Clients::room`].
+    /// Starts serving `client` with the bytes that were read into the buffer from [`Clients::room`].
     pub fn take_received(&mut self, client: Ticket, now: Instant) {
         let fresh = self.connections.take_received(client, now);
         if let Some(mut redis) = self.redis.client(&mut self.connections, client, now) {
@@ -163,19 +163,20 @@ impl Clients {
         }
     }
 
-    /// If the input of `client` is exactly one get, postpones it for a batched lookup, ends the connection's turn and
-    /// returns true. In that case [`Clients::next_postponed`] must be called before replies are sent.
+    /// Postpones the input of `client` if it is exactly one get in the binary protocol, so that the key is looked up in
+    /// a batch with other connections' keys. Returns true if the get was postponed. The caller must then stop serving
+    /// this connection, and call [`Clients::next_postponed`] before it sends replies.
     pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         self.connections.postpone(client, now)
     }
 
-    /// True if the postponed gets make a full batch.
+    /// True if enough gets have been postponed to look up their keys as one full batch.
     pub fn has_many_postponed(&self) -> bool {
         self.connections.has_many_postponed()
     }
 
-    /// Starts a processing turn for the next postponed connection, as [`Clients::receive`] does. It also resumes
-    /// connections whose client has disconnected with commands still pending.
+    /// Returns the next connection whose get was postponed for a batched lookup, and starts serving it as
+    /// [`Clients::receive`] does. Also returns connections whose client has disconnected with commands still pending.
     pub fn next_postponed(&mut self, now: Instant, own: &impl LocalReads) -> Option<Ticket> {
         self.connections.next_postponed(now, own).or_else(|| {
             let client = self.redis.next_detached(&self.connections)?;
@@ -184,8 +185,9 @@ impl Clients {
         })
     }
 
-    /// Returns the next request of `client`, skipping gets that `own` answers directly from memory. `None` ends the
-    /// connection's turn; [`Clients::next`] then tells what the connection waits for.
+    /// Returns the next request of `client`. Gets that can be answered from this shard's in-memory objects (`own`) are
+    /// answered directly and not returned. `None` means that the caller must stop serving this connection for now.
+    /// [`Clients::next`] then tells what the connection waits for.
     pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         let Some(mut redis) = self.redis.client(&mut self.connections, client, now.instant) else {
             let asked = self.connections.next_binary(client, now, own);
@@ -217,7 +219,8 @@ impl Clients {
         }
     }
 
-    /// Handles the answer to a request, with the times of its stages.
+    /// Handles the answer to the client request that `origin` identifies. `timings` holds the timestamps of the
+    /// request's processing stages.
     pub fn answer(&mut self, origin: Origin, reply: DataReply, timings: RequestTimings, now: Instant) {
         if let Some(finished) = self.connections.answer(origin, reply, timings, now) {
             self.redis.wake(&mut self.connections, finished.client, now, |redis| redis.answer(&finished));
@@ -311,8 +314,8 @@ impl Clients {
         }
     }
 
-    /// Closes a connection to free its memory. For a Redis client, only the commands and the transaction already
-    /// started are finished.
+    /// Closes a connection to free its memory. For a Redis client, the commands and the transaction that have already
+    /// started still finish, and all other commands are dropped.
     fn evict(&mut self, client: Ticket, now: Instant) {
         self.redis.wake(&mut self.connections, client, now, |redis| redis.drop_input());
         self.close(client, now);
@@ -327,8 +330,8 @@ impl Clients {
         self.connections.release_replies();
     }
 
-    /// True if [`Clients::take_repeated`] needs to be called: requests await a retry, or Redis connections wait for a
-    /// tick.
+    /// True if the caller needs to call [`Clients::take_repeated`]. That is the case while requests await a retry, or
+    /// while Redis connections wait to be woken periodically.
     pub fn has_repeated(&self) -> bool {
         !self.connections.repeated.is_empty() || self.redis.needs_ticks()
     }
@@ -353,8 +356,8 @@ impl Clients {
     /// Stops starting commands of Redis Cluster clients, and closes their idle connections. Call it while the node
     /// drains.
     ///
-    /// Such clients treat an error as the result of their command. They treat a closed connection as a failed node, and
-    /// retry the command on another one.
+    /// An error reply would not move such a client to another node, because the client treats it as the result of its
+    /// command. A closed connection looks like a failed node, so the client retries the command on another one.
     pub fn send_cluster_clients_away(&mut self, now: Instant) {
         if self.redis.begin_leaving() {
             self.connections.end_all(now, |connection| connection.codec.is_redis());
@@ -380,8 +383,8 @@ impl Clients {
         self.redis.node_facts()
     }
 
-    /// Marks the `keyspaces` that are not in `former` as new. Redis commands on them are held, because other shards may
-    /// not know them yet.
+    /// Marks as new each of the `keyspaces` that is missing from the previous list, `former`. Redis commands on a new
+    /// keyspace wait, because other shards may not know it yet.
     pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
         let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));

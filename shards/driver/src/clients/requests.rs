@@ -18,7 +18,8 @@ use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, REQUESTS_BYTES_MAX, 
 use super::{Answered, ClientWork, Connections, SlowRequest};
 
 impl Connections {
-    /// Handles a command. Returns the work for the caller, if any.
+    /// Handles a decoded command of a binary-protocol client. Returns the request that the caller must carry out, if
+    /// the command yields one immediately.
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
         match command {
@@ -93,7 +94,8 @@ impl Connections {
         }
     }
 
-    /// Begins the next item of the connection's batch.
+    /// Starts the next request of the batch that `client` has sent, and returns it for the caller to carry out. An
+    /// invalid request is refused here instead.
     pub(super) fn next_item(&mut self, client: Ticket, now: Instant) -> Option<ClientWork> {
         let connection = self.all.get_mut(client)?;
         let rest = connection.rest.as_mut()?;
@@ -113,8 +115,8 @@ impl Connections {
         }
     }
 
-    /// Registers a client's frame as a call in progress, or refuses it with `Busy` if the request memory limit is
-    /// reached.
+    /// Registers a client's frame as in progress, and returns its handle. If the shard's memory limit for requests is
+    /// reached, replies with `Busy` instead and returns `None`.
     pub(super) fn register(&mut self, call: Call) -> Option<Ticket> {
         let has_room = self.has_request_room(call.asked, call.bytes);
         let connection = self.all.get_mut(call.client)?;
@@ -159,8 +161,9 @@ impl Connections {
         Destination { home: self.shard, call, item }.to_origin()
     }
 
-    /// Handles the answer to a request; `timings` holds the times of its stages. If this completes a call of a Redis
-    /// client, returns all its answers for the Redis front end.
+    /// Handles the answer to a request. `timings` holds the timestamps of the request's processing stages. If this is
+    /// the last missing answer to a Redis client's request or batch, returns all the answers, from which the caller
+    /// builds the Redis replies.
     #[inline]
     pub(super) fn answer(
         &mut self,
@@ -223,7 +226,8 @@ impl Connections {
         None
     }
 
-    /// The maximum bytes that the memory limits allow for an answer to `call`.
+    /// Returns the size in bytes of the largest answer that the shard's memory limits allow for the client frame
+    /// `call`.
     fn answer_room(&self, call: Ticket) -> usize {
         let Some(call) = self.calls.get(call) else { return 0 };
         let room = match call.batch {
@@ -238,14 +242,15 @@ impl Connections {
         }
     }
 
-    /// Removes an answered call and sends its reply.
+    /// Stops tracking the client frame `call`, whose requests are all answered, and sends `reply` to its client.
     fn finish(&mut self, call: Ticket, reply: &Reply<'_>, now: Instant) {
         if let Some(Call { client, request_id, .. }) = self.end_call(call, now) {
             self.reply(client, request_id, reply, now);
         }
     }
 
-    /// Removes an answered call of a Redis client, and returns its answers for the Redis front end.
+    /// Stops tracking a Redis client's request or batch that is completely answered. Returns the answers, from which
+    /// the caller builds the Redis replies.
     fn hand_over(&mut self, call: Ticket, answers: CallAnswers, now: Instant) -> Option<Finished> {
         let Call { client, request_id, keyspace, token, .. } = self.end_call(call, now)?;
         Some(Finished { client, request_id, keyspace, token, answers })

@@ -1,6 +1,7 @@
-//! The slowest requests since the last report, with a breakdown of their wait times.
+//! Records the slowest requests since the last report, with a breakdown of their wait times.
 //!
-//! Requests are slow in bursts, when there is the least time to log them. So only a few are kept, and the others are counted.
+//! Slow requests come in bursts, exactly when the shard has the least time to log them. So only a few are kept, and the
+//! others are counted.
 
 use core::time::Duration;
 
@@ -11,7 +12,8 @@ use rondo_protocol::ring::Token;
 use super::calls::RequestKind;
 use super::limits::SLOW_REQUESTS_KEPT;
 
-/// A slow request. `queue`, `disk`, `replicas` and `reply` follow each other and add up to `took`.
+/// A slow request. The durations `queue`, `disk`, `replicas` and `reply` are consecutive stages of the request, and add
+/// up to `took`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
     pub kind: RequestKind,

@@ -1,5 +1,5 @@
-//! Passes `CHANGES` requests (waits for key notifications) to the protocol core of their connection's shard, and
-//! encodes the replies.
+//! Passes `CHANGES` requests, which wait for notifications about keys, to the protocol core of their connection's
+//! shard, and encodes the replies.
 //!
 //! Such a request is a long poll that waits for seconds, so it is not tracked like other requests. It is excluded from
 //! latency metrics and from the request memory limit, and the protocol core bounds its memory instead. It only counts

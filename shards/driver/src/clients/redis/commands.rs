@@ -1,5 +1,5 @@
-//! Runs one processing turn of a Redis connection: parses commands, starts or defers each one, and then submits the
-//! per-key queues (lanes) as requests.
+//! Serves a Redis connection once: parses its commands, and starts or defers each one. The commands' operations collect
+//! in per-key queues (lanes), which are then submitted as requests.
 
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;
@@ -11,10 +11,11 @@ use super::{Held, RedisClient};
 use crate::clients::limits::TURN_REQUESTS_MAX;
 use crate::clients::{ClientWork, LocalReads};
 
-/// The outcome of an attempt to begin the next command.
+/// The outcome of an attempt to start the next command of a Redis connection.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// The command has begun. Holds the work for the caller, if any.
+    /// The command has started. The variant holds the request that the caller must carry out for the command, if there
+    /// is one.
     Begun(Option<ClientWork>),
     /// The command is incomplete, or has to wait.
     Stopped,
@@ -31,7 +32,8 @@ enum NextCommand {
 pub(super) const BEGUN: Progress = Progress::Begun(None);
 
 impl RedisClient<'_> {
-    /// Returns the next request of this Redis connection, or `None` when its processing turn is over.
+    /// Returns the next request of this Redis connection. `None` means that the event loop must stop serving the
+    /// connection for now.
     pub(in crate::clients) fn next_request(&mut self, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         if self.state.input.is_unusual() {
             self.limit_read_ahead();
@@ -189,7 +191,8 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    /// True if `step` must wait for earlier commands to be answered, regardless of which keys it uses.
+    /// True if the parsed Redis command `step` must wait for earlier commands to be answered, regardless of which keys
+    /// it uses.
     fn must_wait(&self, step: &Step) -> bool {
         let state = &*self.state;
         match step {

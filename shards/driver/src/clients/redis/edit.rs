@@ -10,13 +10,15 @@ use rondo_redis::{KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Rep
 
 use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
 
-/// The answer that a [`ReplaceEdit`] returns if it was applied. If it was not applied, the answer is empty.
+/// The answer of a [`ReplaceEdit`] (a compare-and-set) that has succeeded. A failed compare-and-set returns an empty
+/// answer.
 pub(super) const MADE: &[u8] = b"made";
 
 const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: it exceeds the limits for one key (8 \
     MiB of replies, 1 GiB of values processed)";
 
-/// One Redis command, as an edit to apply to a register (a linearizable key).
+/// One Redis command, wrapped as a function that the protocol core applies to the content of a register (a linearizable
+/// key).
 #[derive(Debug)]
 pub(super) struct KeyEdit {
     pub(super) command: KeyCommand,
@@ -33,7 +35,7 @@ pub(super) struct JoinedEdit {
     pub(super) protocol: Protocol,
 }
 
-/// A transaction on one register.
+/// A Redis transaction that is applied atomically to one register (a linearizable key).
 #[derive(Debug)]
 pub(super) struct TransactionEdit {
     pub(super) queued: Vec<Queued>,
@@ -142,8 +144,9 @@ impl Edit for ReplaceEdit {
     }
 }
 
-/// Applies the first command, then further ones until the limit on reply bytes or processed value bytes is reached.
-/// Appends each reply with a length prefix, for [`split_replies`].
+/// Applies Redis commands in order to the `state` of one key, and appends their replies to `out`. Stops early at the
+/// limit on reply bytes or on processed value bytes, but always applies the first command. Each reply gets a length
+/// prefix, for [`split_replies`].
 pub(super) fn apply_joined<'a>(
     commands: impl Iterator<Item = &'a KeyCommand>,
     (moment, protocol): (&Moment, Protocol),
@@ -219,7 +222,8 @@ fn state_of(held: &Held) -> KeyState {
 /// Converts a key's Redis state to the content to store in its register.
 ///
 /// An unchanged value keeps its buffer, because the protocol core recognises an unchanged value by its buffer. A new
-/// value is copied. It stays in memory for a long time, and would otherwise pin the connection's receive buffer.
+/// value is copied out of the connection's receive buffer. Without the copy, the long-lived value would keep that whole
+/// buffer in memory.
 fn held_of(state: KeyState, is_written: bool, before: Held) -> Held {
     let is_same = |value: &Bytes| {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))

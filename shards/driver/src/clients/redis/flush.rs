@@ -70,7 +70,8 @@ impl RedisClient<'_> {
 }
 
 impl Flush {
-    /// Handles the answers to the current listing or deletes, and returns the next step of the flush.
+    /// Advances the flush with the answers to its last requests, which either listed a page of keys or deleted those
+    /// keys. Returns the next requests, or the flush's final reply or error.
     pub(super) fn take(
         &mut self,
         answers: &[&DataReply],

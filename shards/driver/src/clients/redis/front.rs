@@ -1,4 +1,4 @@
-//! The Redis connections of a shard: their states, their shared state, and their scheduling.
+//! Holds and schedules the Redis connections of a shard, along with the state that they share.
 
 use std::collections::VecDeque;
 
@@ -82,8 +82,8 @@ impl RedisFront {
         Some(RedisClient { state: self.states.get_mut(state)?, shared: &mut self.shared, connections, now })
     }
 
-    /// Runs `work` on a connection outside its regular processing turn, then schedules the connection so that waiting
-    /// commands can continue. Returns false if `client` is not a Redis connection.
+    /// Runs `work` on a Redis connection that the event loop is not currently serving. Then schedules the connection,
+    /// so that its waiting commands can continue. Returns false if `client` is not a Redis connection.
     pub(in crate::clients) fn wake(
         &mut self,
         connections: &mut Connections,
@@ -114,7 +114,8 @@ impl RedisFront {
         !self.shared.without_room.is_empty() || !self.shared.detached.is_empty()
     }
 
-    /// Wakes the connections that are detached or wait for request capacity, since no other event wakes them.
+    /// Wakes the connections whose client has disconnected, and those that wait for request capacity. No other event
+    /// would wake them.
     pub(in crate::clients) fn tick(&mut self, connections: &mut Connections, now: Instant) {
         for client in core::mem::take(&mut self.shared.without_room) {
             self.wake(connections, client, now, |redis| redis.state.awaits_tick = false);
@@ -124,8 +125,9 @@ impl RedisFront {
         self.shared.detached = detached;
     }
 
-    /// Times out overdue waits: scripts waiting for their turn to run, commands waiting for a keyspace, and connections
-    /// whose client reads no replies.
+    /// Checks the timeouts of everything that waits: scripts queued behind other scripts on their key, commands that
+    /// wait for a keyspace, and connections whose client reads no replies. Also frees the spare memory of idle
+    /// connections.
     pub(in crate::clients) fn sweep(&mut self, connections: &mut Connections, now: Instant) {
         self.refuse_late_scripts(connections, now);
         // Free the memory that idle connections still hold from their last pipeline.
@@ -194,7 +196,8 @@ impl RedisFront {
 }
 
 impl RedisClient<'_> {
-    /// Ends the connection's processing turn. Call it after the turn's last request.
+    /// Finishes serving this connection for now. Call it after taking the last request that the connection can
+    /// currently start.
     pub(in crate::clients) fn end_turn(&mut self) {
         self.connections.end_turn(self.state.client, self.now);
         self.publish();

@@ -64,7 +64,8 @@ impl Input {
         Ok(length.map(|length| self.parser.take(incoming.split_to(length).freeze())))
     }
 
-    /// Stops parsing commands from the bytes that have arrived.
+    /// Marks the received input as incomplete, so that no further command is parsed from the bytes that have arrived so
+    /// far.
     pub(super) fn ignore(&mut self) {
         self.is_incomplete = true;
     }
@@ -111,8 +112,10 @@ impl Input {
 }
 
 impl RedisClient<'_> {
-    /// Takes in new input at the start of the connection's processing turn. The last `fresh` bytes of the receive
-    /// buffer have just arrived.
+    /// Prepares the connection's input for parsing, when the event loop starts serving the connection. The last `fresh`
+    /// bytes of the receive buffer have just arrived. While input is being read ahead, they move to the end of the
+    /// read-ahead backlog. The receive buffer is refilled from the front of that backlog once it holds no complete
+    /// command.
     pub(in crate::clients) fn take_input(&mut self, fresh: usize) {
         let input = &mut self.state.input;
         if input.backlog.is_empty() && !matches!(input.flow, Flow::ReadingAhead { .. }) {
@@ -135,8 +138,9 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Checks whether the client is reading its replies, and accordingly starts or stops reading ahead, or refuses its
-    /// pipeline.
+    /// Prevents a deadlock with a client that writes a long pipeline without reading its replies. While replies stay
+    /// unread, the connection reads further input ahead into a backlog. If the backlog is full and the replies still
+    /// stay unread, the rest of the pipeline is refused.
     pub(super) fn check_progress(&mut self) {
         let (now, is_under_pressure) = (self.now, self.connections.is_under_pressure());
         let Some(connection) = self.connections.all.get(self.state.client) else { return };

@@ -38,7 +38,8 @@ struct Ended {
 }
 
 impl RedisClient<'_> {
-    /// Starts one request for the next ready lane (per-key operation queue), if the connection's limits allow.
+    /// Builds one request from the next per-key queue (lane) that has operations and no request in progress. Returns
+    /// `None` if there is no such queue, or if the connection's limits allow no further request.
     pub(super) fn send_lane(&mut self, now: Now) -> Option<ClientWork> {
         let client = self.state.client;
         while self.state.may_send(self.connections.all.get(client)?) && self.has_room() {
@@ -85,8 +86,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Returns true if the next request should wait until requests in progress free memory; the connection is then
-    /// woken at the next tick. Returns false once the wait has timed out.
+    /// Decides whether a request for which the shard has no memory should keep waiting. If so, schedules the connection
+    /// to try again at the next tick, and returns true. Returns false once the wait has timed out.
     fn waits_for_room(&mut self) -> bool {
         if *self.state.room_until.get_or_insert(self.now + REQUEST_TIMEOUT_DEFAULT) <= self.now {
             return false;
@@ -146,8 +147,7 @@ fn write_of(key: ObjectKey, state: KeyState, now: u64) -> DataRequest {
 }
 
 impl KeyAction {
-    /// True if the operation `later` on the same key can be combined into one request with this operation, which comes
-    /// first.
+    /// True if the operation `later` can share one request with `self`, an earlier operation on the same key.
     fn is_joined_by(&self, later: &KeyAction) -> bool {
         use KeyAction::{Delete, Edit, Overwrite, Read, Transaction, Watch};
         let takes_any_copy = |action: &KeyAction| matches!(action, Read { takes_any_copy: true, .. });
@@ -282,7 +282,8 @@ impl RedisConnection {
         }
     }
 
-    /// Completes the command or key at `address` with the reply that `encode` appends. Returns the reply's length.
+    /// Stores the reply that `encode` produces at `address`, the position of a command or of one of its keys in the
+    /// reply queue. Appends to `out` all replies that can now be sent in order. Returns the length of the stored reply.
     pub(super) fn complete(
         &mut self,
         address: ReplyAddress,

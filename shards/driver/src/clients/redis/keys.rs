@@ -18,8 +18,8 @@ use super::texts::{SEQUENCE_FAILED, append_error, needs_register};
 use super::{Held, RedisClient};
 use crate::clients::limits::{KEY_ARENA_BYTES, TURN_REQUESTS_MAX};
 
-/// The connection's latest ordered group of commands: a multi-key transaction, or an `MSET` outside one. Each command
-/// takes effect before the next.
+/// Tracks the connection's latest group of commands that must take effect in order, even across keys. Such a group is a
+/// multi-key transaction, or an `MSET` outside a transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sequence {
     number: u32,
@@ -28,7 +28,8 @@ pub(super) struct Sequence {
     has_failed: bool,
 }
 
-/// The keyspace and connection settings that an operation captures when its command is parsed.
+/// The keyspace and connection settings in effect when a Redis command is parsed. The command's operations use this
+/// snapshot, even if the settings change before they run.
 #[derive(Clone, Copy, Debug)]
 struct Binding {
     is_register: bool,
@@ -42,7 +43,7 @@ struct Binding {
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
     binding: Binding,
-    /// The slot in the connection's reply queue that receives the reply for the command's next key.
+    /// The position in the connection's reply queue at which the reply for the command's next key is stored.
     address: ReplyAddress,
     items: IntoIter<(Bytes, KeyCommand)>,
     /// True if the operation on each key of the command must take effect before the operation on the next key. If
@@ -56,7 +57,8 @@ impl Sequence {
         *self = Sequence { number: self.number.wrapping_add(1), has_failed: false };
     }
 
-    /// Marks this sequence of commands (a multi-key transaction or `MSET`) as failed, if `number` identifies it.
+    /// Marks this group of ordered commands (a multi-key transaction or `MSET`) as failed. Does nothing if `number`
+    /// identifies a different group.
     pub(super) fn fail(&mut self, number: u32) {
         self.has_failed |= self.number == number;
     }
@@ -175,13 +177,14 @@ impl RedisClient<'_> {
         self.state.lanes.push(KeyOperation::new(address, object_key(&name, key), KeyAction::Watch, None));
     }
 
-    /// True if the transaction whose commands are being carried out has failed.
+    /// True if the connection is running a transaction command by command, and one of the commands has failed or has an
+    /// unknown outcome.
     pub(super) fn has_sequence_failed(&self) -> bool {
         self.state.transaction.is_some() && self.state.sequence.has_failed
     }
 
-    /// Notes that the current command has failed or has an unknown outcome. If it is part of a transaction, the rest is
-    /// refused.
+    /// Records that the current Redis command has failed or has an unknown outcome. If the command is part of a
+    /// transaction, the transaction's remaining commands are then refused.
     pub(super) fn fail_running_transaction(&mut self) {
         self.state.sequence.has_failed |= self.state.transaction.is_some();
     }

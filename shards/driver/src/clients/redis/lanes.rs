@@ -28,7 +28,7 @@ pub(super) struct KeyOperation {
     pub(super) address: ReplyAddress,
     pub(super) key: ObjectKey,
     pub(super) action: KeyAction,
-    /// The number of the sequence (multi-key transaction or `MSET`) that the operation belongs to.
+    /// Identifies the multi-key transaction or `MSET` that the operation belongs to, if any.
     pub(super) sequence: Option<u32>,
     bytes: usize,
 }
@@ -61,7 +61,8 @@ pub(super) enum KeyAction {
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) operations: VecDeque<KeyOperation>,
-    /// The request in progress for this key. `None` while the queue is ready to send or is locked by a script.
+    /// The request in progress for this key. `None` while the queued operations wait to be sent, or while a script is
+    /// using the key.
     pub(super) sent: Option<Sent>,
     /// Total bytes of the operations in this queue.
     bytes: usize,
@@ -81,13 +82,14 @@ pub(super) struct Sent {
     /// The encoded Redis replies to send if this request's write succeeds. Only used if the request combines several
     /// operations in a last-write-wins keyspace.
     pub(super) replies: Vec<u8>,
-    /// If the request is a single plain `SET`, the slot for its reply. Such an operation is removed from its per-key
-    /// queue as soon as it is sent. Freeing its memory then, and not after the log sync, avoids cache misses.
+    /// The position of the command's reply in the reply queue, if the request is a single plain `SET`. Such a `SET` is
+    /// removed from its per-key queue as soon as it is sent, so only this position remains. Freeing the operation's
+    /// memory then, and not after the log sync, avoids cache misses.
     pub(super) lone_set: Option<ReplyAddress>,
 }
 
-/// The per-key operation queues of one connection, by token. Keys with the same token share a lane, which only makes
-/// them wait for each other.
+/// The per-key operation queues of one Redis connection, indexed by the key's token. Keys with the same token share a
+/// queue, which is harmless: their operations merely wait for each other.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     lanes: AHashMap<Token, Lane>,
@@ -152,7 +154,7 @@ impl Lanes {
         !self.lanes.is_empty() && self.lanes.contains_key(&token)
     }
 
-    /// True if no key other than that of `token` has a queue of pending operations.
+    /// True if all pending operations of the connection are on the key with this `token`.
     pub(super) fn has_only(&self, token: Token) -> bool {
         self.lanes.len() == usize::from(self.has(token))
     }
@@ -226,8 +228,8 @@ impl Lanes {
         Some(lane)
     }
 
-    /// Puts a lane (per-key queue) back with its unanswered operations. It is sent next, because its operations are
-    /// older than those of most other lanes.
+    /// Puts a lane (per-key queue) back with its unanswered operations. The lane's next request is sent before those of
+    /// the other lanes, because its operations are older than most of theirs.
     pub(super) fn restore(&mut self, token: Token, mut lane: Lane) {
         self.operations = self.operations - lane.counted.0 + lane.operations.len();
         self.unsent_bytes = self.unsent_bytes - lane.counted.1 + lane.bytes;

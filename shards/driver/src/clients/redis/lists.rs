@@ -31,9 +31,9 @@ use super::tasks::{FollowUp, TaskKind, TaskProgress};
 use super::texts::error_of;
 use crate::clients::limits::{REDIS_LIST_KEYS_MAX, REDIS_LIST_WITHIN};
 
-/// The `SCAN` cursors given to clients are multiples of this step, so that they survive conversion to a floating-point
-/// number. Such a multiple has at most 15 significant digits and 53 significant bits, so a client sends it back
-/// unchanged however it prints the float. Any other 63-bit cursor is still accepted as a position in the ring.
+/// The `SCAN` cursors given to clients are multiples of this number, because some clients convert a cursor to floating
+/// point. Such a multiple has at most 15 significant digits and 53 significant bits. A client therefore sends it back
+/// unchanged, however it prints the float. Any other 63-bit cursor is still accepted as a position in the ring.
 const CURSOR_STEP: u64 = 640_000;
 
 /// The state of a running `SCAN`, `KEYS` or `DBSIZE`.
@@ -50,7 +50,8 @@ pub(super) struct Listing {
     seen: usize,
     /// The time after which the key listing starts no further page.
     until: Instant,
-    /// The listing started at the beginning of the ring, or has wrapped around to it.
+    /// True if the key listing started at the beginning of the ring, or has wrapped around to it. Reaching the end of
+    /// the ring then means that all keys have been seen.
     has_turned: bool,
 }
 
@@ -90,7 +91,8 @@ impl RedisClient<'_> {
 }
 
 impl Listing {
-    /// Handles the answers to the current requests, and returns the next step of the listing.
+    /// Advances the key listing with the answers to its last requests. Returns the next requests, or the command's
+    /// final reply or error.
     pub(super) fn take(
         &mut self,
         answers: &[&DataReply],
@@ -111,7 +113,8 @@ impl Listing {
         }
     }
 
-    /// Handles a page of keys, and appends the reply unless further requests are needed.
+    /// Adds one page of listed keys to the result of the command. If no further requests are needed, appends the
+    /// command's reply to `reply`.
     fn take_page(&mut self, KeyPage { mut next, mut keys, .. }: KeyPage, reply: &mut Reply<'_>, now: Instant) {
         if self.list.reply == ListReply::Page && !next.is_end() {
             // Round the cursor down to a value that clients can store exactly. Keys beyond it are deferred to the next
@@ -173,7 +176,7 @@ impl Listing {
     }
 
     /// Applies the `TYPE` filter of `SCAN` to the keys whose values were just read (`answers`). Appends the reply once
-    /// all keys of the page are checked. If a key could not be read, returns that answer as the error.
+    /// all keys of the page are checked. If the read of a key has failed, returns that read's answer as the error.
     fn take_types(&mut self, answers: &[&DataReply], reply: &mut Reply<'_>) -> Result<(), DataReply> {
         for (key, answer) in core::mem::take(&mut self.unchecked).into_iter().zip(answers) {
             match answer {

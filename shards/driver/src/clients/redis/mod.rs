@@ -11,9 +11,10 @@
 //! The commands of a connection on one key take effect in the order in which they were sent. Inside `MULTI` and `MSET`,
 //! the order also holds across keys.
 //!
-//! Submitting all commands concurrently would break this rule, even though a core serves the requests for a key in
-//! order: it may refuse one as busy and accept the next, re-plan requests in a new epoch, or answer two reads from
-//! different replicas. Waiting for each reply would keep the order, but costs one disk sync per command. Instead:
+//! Submitting all commands concurrently would break this rule, even though a shard's protocol core serves the requests
+//! for a key in order. The core may refuse one request as busy and accept the next, re-plan requests in a new epoch, or
+//! answer two reads from different replicas. Waiting for each reply would keep the order, but costs one disk sync per
+//! command. Instead:
 //!
 //! 1. A connection has at most one request in progress per key. Later commands on the key wait in its queue, called a
 //!    *lane* (`lanes`), while commands on other keys proceed.
@@ -96,9 +97,9 @@ struct RedisConnection {
     room_until: Option<Instant>,
     /// True if the connection is queued to be woken at the next tick.
     awaits_tick: bool,
-    /// True if an event has occurred that may unblock the deferred command or the next request.
+    /// True if an event has occurred that may let the connection continue, after a command or request had to wait.
     is_woken: bool,
-    /// True if the commands of the current processing turn are all parsed, and their per-key queues are being submitted
+    /// True if the connection has finished parsing commands for now, and is submitting their per-key operation queues
     /// as requests.
     is_sending: bool,
     /// The number of other replicas that have acknowledged the connection's last write, as reported by `WAIT`.
@@ -163,8 +164,8 @@ impl RedisConnection {
         self.lanes.has_space() && self.room_until.is_none() && (self.replies.is_empty() || !is_behind_replies)
     }
 
-    /// True if too many reply bytes are queued behind the oldest unanswered command. In that state, requests are sent
-    /// only for that command's key.
+    /// True if too many reply bytes are queued behind the oldest unanswered command. The connection then sends only one
+    /// request at a time, and prefers the key with the oldest waiting command.
     fn is_congested(&self) -> bool {
         CONNECTION_BYTES_MAX <= self.replies.bytes_behind_first()
     }

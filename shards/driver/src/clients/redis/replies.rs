@@ -23,7 +23,7 @@ pub(super) struct ReplyQueue {
 /// The position of a reply in the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ReplyAddress {
-    /// The command's sequence number on its connection.
+    /// The command's sequence number on its connection, which determines the order of the replies.
     pub(super) number: u32,
     /// The index of the key within a multi-key command.
     pub(super) item: u32,
@@ -37,7 +37,7 @@ enum Slot {
     Complete(Vec<u8>),
 }
 
-/// The replies for the keys of one command.
+/// Collects the per-key replies of a multi-key command, until they can be combined into the command's reply.
 #[derive(Debug)]
 struct Parts {
     joined: Joined,
@@ -56,7 +56,7 @@ impl ReplyQueue {
         self.bytes
     }
 
-    /// Bytes of the replies queued behind the oldest command.
+    /// Returns the bytes of the replies that cannot be sent yet, because they wait for the reply to the oldest command.
     pub(super) fn bytes_behind_first(&self) -> usize {
         self.bytes - self.slots.front().map_or(0, Slot::bytes)
     }
@@ -78,13 +78,13 @@ impl ReplyQueue {
         self.first.wrapping_add(self.slots.len() as u32)
     }
 
-    /// Reserves a slot for a command with a single reply, and returns its address.
+    /// Reserves the next position in the reply queue for a command with a single reply, and returns that position.
     pub(super) fn push(&mut self) -> ReplyAddress {
         self.push_slot(Slot::Awaited)
     }
 
-    /// Reserves a slot for a command whose reply is combined from one part per key. Returns the address of the first
-    /// part.
+    /// Reserves the next position in the reply queue for a command whose reply is combined from one part per key.
+    /// Returns the address of the first part.
     pub(super) fn push_joined(&mut self, keys: usize, joined: Joined) -> ReplyAddress {
         self.push_slot(Slot::Parts(Box::new(Parts {
             joined,
@@ -94,7 +94,8 @@ impl ReplyQueue {
         })))
     }
 
-    /// Registers a command whose reply is known. The reply is appended to `out` if no earlier reply is missing.
+    /// Adds the reply of a command that is answered immediately. If no earlier command awaits its reply, the reply is
+    /// appended to `out`. Otherwise it is queued.
     #[inline]
     pub(super) fn push_complete(&mut self, out: &mut Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) {
         if self.is_empty() {
@@ -103,8 +104,8 @@ impl ReplyQueue {
         self.push_slot(Slot::Complete(encoded(encode)));
     }
 
-    /// Stores a reply, and appends to `out` all replies that are then at the front of the queue. Returns the stored
-    /// reply's length.
+    /// Stores a reply at `address`. Then appends to `out`, in order, all replies that no longer wait for an earlier
+    /// one. Returns the length of the stored reply.
     #[inline]
     pub(super) fn complete(
         &mut self,
@@ -177,8 +178,8 @@ impl Slot {
 }
 
 impl Parts {
-    /// Stores the reply for one key, or an error if the combined reply would be too large. Returns the original reply's
-    /// length.
+    /// Stores the reply for one key of a multi-key command. If that would make the command's combined reply too large,
+    /// stores an error instead. Returns the length of `reply` in either case.
     fn add(&mut self, item: u32, mut reply: Vec<u8>) -> usize {
         let length = reply.len();
         if FRAME_BODY_BYTES_MAX < self.reply_bytes + length {

@@ -1,10 +1,10 @@
 //! `EVAL` and related commands. A script runs on a separate thread against the value of its key, and its change is
 //! applied only if the key still has that value.
 //!
-//! A script first waits for its turn on the key. It then runs on the value from a get, or on the previous script's
-//! result. Its change is written with a compare-and-set ("edit" in the diagram), and the script queues again if that
-//! fails. If a script ran on the previous script's result and changed nothing, a get must confirm that value before the
-//! reply is sent.
+//! A script first waits for the earlier scripts on its key ("turn" in the diagram). It then runs on the value from a
+//! get, or on the previous script's result. Its change is written with a compare-and-set ("edit" in the diagram), and
+//! the script queues again if that fails. If a script ran on the previous script's result and changed nothing, a get
+//! must confirm that value before the reply is sent.
 //!
 //! ```text
 //! EVAL ─► turn ─► get ─► interpreter ─┬─► edit ─┬─► made: reply
@@ -46,11 +46,11 @@ use crate::clients::{ClientWork, Connections};
 /// The error for a script that runs out of time because other clients changed its key during every attempt.
 const CONTENDED: &str = "TRYAGAIN other clients modified the key during every attempt to run the script";
 
-/// The error for a script that has waited too long for its turn on the key.
+/// The error for a script that has waited too long for other scripts on its key.
 const LATE: &str = "TRYAGAIN the script did not start: timed out waiting for other scripts on its key";
 
-/// A request to run a script in the interpreter, which passes it back to
-/// [`Clients::answer_script`](crate::clients::Clients::answer_script) when done.
+/// A request to the interpreter to run a script. After the run, the same value is passed to
+/// [`Clients::answer_script`](crate::clients::Clients::answer_script).
 #[derive(Debug)]
 pub struct ScriptCall {
     /// The shard that owns the client's connection.
@@ -62,7 +62,7 @@ pub struct ScriptCall {
     client: Ticket,
     /// The content of the key when the script begins.
     before: KeyState,
-    /// Bytes charged to the request memory limit for this call.
+    /// The bytes that this script run counts against the shard's memory limit for requests in progress.
     bytes: usize,
 }
 
@@ -76,7 +76,8 @@ pub(super) struct RunningScript {
     write_error: Option<CommandError>,
     begun: Instant,
     place: ScriptPlace,
-    /// True if the script runs speculatively on the previous script's result, which may differ from the stored value.
+    /// True if the script runs speculatively, on the key content that the previous script produced. That content may
+    /// differ from the stored value.
     is_on_result: bool,
     /// The key content on which the script ran without making a change. The reply is withheld until a read confirms
     /// that the key really holds this content.
@@ -110,8 +111,8 @@ impl RunningScript {
 }
 
 impl RedisClient<'_> {
-    /// Begins a script, or holds it until the earlier commands on its key are answered. `keyspace` is the keyspace of
-    /// the script's key.
+    /// Starts a script, or defers it until the connection's earlier commands on the script's key are answered.
+    /// `keyspace` is the keyspace of that key.
     pub(super) fn begin_script(&mut self, task: Arc<ScriptTask>, keyspace: Option<&Keyspace>) -> Progress {
         let key = keyspace.zip(task.key()).map(|(keyspace, name)| object_key(&keyspace.name, name));
         if let Some(key) = &key {
@@ -204,7 +205,9 @@ impl RedisClient<'_> {
         })))
     }
 
-    /// Handles the reply of the interpreter.
+    /// Handles the end of a script's run in the interpreter. If the script has changed its key, the change is written
+    /// next, or the script queues to run again. Otherwise its `reply` is sent, after a confirming read if the script
+    /// ran on another script's result.
     fn finish_run(&mut self, ScriptCall { before, key, bytes, .. }: ScriptCall, reply: Option<Vec<u8>>) {
         self.uncount_script(bytes);
         let Some(reply) = reply else { return self.fail_busy() };
@@ -231,7 +234,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Handles the answer to a get or an edit of the script.
+    /// Continues the connection's script with the `answer` to its last request, which was either a read of its key or
+    /// the compare-and-set of its result.
     pub(super) fn continue_script(&mut self, answer: &DataReply) {
         let protocol = self.state.session.protocol();
         let Some(script) = self.state.script() else { return };
@@ -264,7 +268,8 @@ impl RedisClient<'_> {
         self.end_task(&reply);
     }
 
-    /// Queues the script for its turn on the key.
+    /// Adds the connection's script to the queue of scripts for its key. The script proceeds immediately if no other
+    /// script is ahead of it.
     fn join_turns(&mut self) {
         let client = self.state.client;
         let Some(script) = self.state.script() else { return };
@@ -292,7 +297,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Charges a script to the limits on requests in progress while it waits for its key or for the interpreter.
+    /// Counts a script of `bytes` bytes as a request in progress, against the limits of its connection and of the
+    /// shard. A script counts while it waits for its key or for the interpreter.
     fn count_script(&mut self, bytes: usize) {
         self.connections.request_bytes += bytes;
         let connection = self.connection();
@@ -319,7 +325,7 @@ impl RedisFront {
         self.wake(connections, call.client, now, |redis| redis.finish_run(call, reply));
     }
 
-    /// Wakes the waiting scripts whose turn on their key has come.
+    /// Wakes each waiting script that may now run, because no earlier script is using its key.
     #[inline]
     pub(in crate::clients) fn give_turns(&mut self, connections: &mut Connections, now: Instant) {
         while let Some((WaitingScript { client, bytes, .. }, turn)) = self.shared.turns.next() {
@@ -330,7 +336,7 @@ impl RedisFront {
         }
     }
 
-    /// Replies with an error to the scripts that have waited too long for their turn.
+    /// Replies with an error to the scripts that have waited too long for other scripts on their key.
     pub(super) fn refuse_late_scripts(&mut self, connections: &mut Connections, now: Instant) {
         for WaitingScript { client, .. } in self.shared.turns.late(now) {
             self.wake(connections, client, now, |redis| redis.fail_task(LATE));

@@ -16,11 +16,11 @@ use crate::clients::{ClientWork, busy};
 
 #[derive(Debug)]
 pub(super) struct Task {
-    /// The sequence number of the task's command on its connection.
+    /// The sequence number, on its connection, of the Redis command (script, key listing or flush) that is being run.
     pub(super) number: u32,
     pub(super) kind: TaskKind,
-    /// The task's next step. `None` while it waits for answers, for the script interpreter, or for other scripts on its
-    /// key.
+    /// The next step of this multi-step Redis command. `None` while the command waits for answers, for the script
+    /// interpreter, or for other scripts on its key.
     pub(super) next: Option<FollowUp>,
 }
 
@@ -31,10 +31,10 @@ pub(super) enum TaskKind {
     Flush(Box<Flush>),
 }
 
-/// The next step of a task.
+/// The next step of a multi-step Redis command: a script, key listing or flush.
 #[derive(Debug)]
 pub(super) enum FollowUp {
-    /// Requests whose answers are needed together.
+    /// Send these requests as one batch, and continue when all of them are answered.
     Requests(Vec<DataRequest>),
     Script(ScriptStep),
 }
@@ -48,15 +48,17 @@ pub(super) enum TaskProgress {
 }
 
 impl RedisClient<'_> {
-    /// Starts a multi-step task. Later commands wait for it if it is a key listing, a flush, or a script inside a
-    /// multi-key transaction.
+    /// Starts a multi-step Redis command: a script, key listing or flush. The connection's later commands wait until a
+    /// key listing or flush has ended. They wait for a script only if it is inside a multi-key transaction.
     pub(super) fn begin_task(&mut self, kind: TaskKind, next: Option<FollowUp>) {
         debug_assert!(self.state.task.is_none(), "a connection has one task at a time");
         self.state.is_exclusive |= !matches!(kind, TaskKind::Script(_)) || self.state.transaction.is_some();
         self.state.task = Some(Task { number: self.state.replies.push().number, kind, next });
     }
 
-    /// Takes the next step of the task, if it has one and the limits allow.
+    /// Advances the connection's multi-step command (a script, key listing or flush), and returns its next request for
+    /// the caller to carry out. Requests of a key listing or flush wait while the connection is at its limits. The
+    /// steps of a script ignore those limits.
     pub(super) fn continue_task(&mut self, now: Now) -> Option<ClientWork> {
         let task = self.state.task.as_mut()?;
         match task.next.take() {
@@ -74,7 +76,8 @@ impl RedisClient<'_> {
         has_item.then(|| self.connections.next_item(self.state.client, self.now))?
     }
 
-    /// Builds the call for the task's requests. If there is no memory for them, fails the task and returns `None`.
+    /// Builds the record that tracks `requests`, the next requests of the connection's script, key listing or flush,
+    /// until they are answered. If the shard has no memory for the requests, fails that command and returns `None`.
     pub(super) fn call_for(&mut self, requests: &[DataRequest]) -> Option<Call> {
         let (first, number) = (requests.first()?, self.state.task.as_ref()?.number);
         let (kind, bytes) = (RequestKind::of(first), requests.iter().map(DataRequest::payload_bytes).sum());
@@ -107,7 +110,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Ends the current task and sends `reply` as the reply to its command.
+    /// Ends the connection's multi-step command (a script, key listing or flush), and sends `reply` to the client.
     pub(super) fn end_task(&mut self, reply: &[u8]) {
         self.leave_turns(false);
         let Some(Task { number, kind, .. }) = self.state.task.take() else { return };
@@ -122,7 +125,8 @@ impl RedisClient<'_> {
         self.send(|state, out| _ = state.complete(address, out, |out| out.extend_from_slice(reply)));
     }
 
-    /// Ends a task that has failed or has an unknown outcome.
+    /// Ends the connection's multi-step command (a script, key listing or flush) with an `error` reply, because the
+    /// command has failed or has an unknown outcome.
     pub(super) fn fail_task(&mut self, error: &str) {
         let mut reply = Vec::new();
         append_error(error, &mut reply);

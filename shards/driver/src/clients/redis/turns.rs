@@ -26,11 +26,12 @@ use rondo_redis::KeyState;
 
 use crate::clients::limits::SCRIPT_CHANGES_MAX;
 
-/// The per-key queues of the scripts that may change their key.
+/// The per-key queues that make scripts on the same key run one after the other. Only scripts that may change their key
+/// use these queues.
 #[derive(Debug, Default)]
 pub(super) struct ScriptTurns {
     keys: BTreeMap<ObjectKey, KeyTurns>,
-    /// Keys whose next waiting script may be able to run.
+    /// The keys whose queue needs to be checked, because its next waiting script may now be able to run.
     free: Vec<ObjectKey>,
 }
 
@@ -45,7 +46,7 @@ struct KeyTurns {
     /// The number of scripts' writes to this key that are sent but not yet answered.
     changing: usize,
     /// The content that the key will have once the scripts' pending writes are applied. `None` means that the next
-    /// script has to read the key. This memory is accounted for as part of the pending write.
+    /// script has to read the key. The content's memory is already counted as part of the pending write.
     result: Option<KeyState>,
     /// Identifies the current chain of script writes to this key, in which each write builds on the result of the
     /// previous one. Incremented when a write fails.
@@ -80,7 +81,8 @@ pub(super) enum ScriptPlace {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ScriptTurn {
     pub(super) place: ScriptPlace,
-    /// The previous script's result; `None` if the key has to be read.
+    /// The key content that the previous script produced, on which this script can run. `None` means that the key has
+    /// to be read.
     pub(super) base: Option<KeyState>,
 }
 
@@ -97,8 +99,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Returns the next script that may run, with its permission to do so: the longest-waiting script on a key that is
-    /// no longer in use. The permission holds [`ScriptPlace::Alone`] if the script may run concurrently with others.
+    /// Removes and returns the oldest waiting script of a key that is no longer in use, with the script's permission to
+    /// run. The permission holds [`ScriptPlace::Alone`] if the script may run concurrently with others.
     pub(super) fn next(&mut self) -> Option<(WaitingScript, ScriptTurn)> {
         while let Some(key) = self.free.pop() {
             if let Some(turns) = self.keys.get_mut(&key)
@@ -115,8 +117,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Hands the key and `result` over to the next script when the current script sends its write. Returns the current
-    /// script's new state.
+    /// Lets the next script run on `key`, because the current script has sent its write. `result` is the content being
+    /// written, on which the next script runs. Returns the current script's new state in the key's queue.
     pub(super) fn pass(&mut self, key: &ObjectKey, place: ScriptPlace, result: KeyState) -> ScriptPlace {
         let (ScriptPlace::Turn { series }, Some(turns)) = (place, self.keys.get_mut(key)) else { return place };
         turns.is_taken = false;
@@ -135,8 +137,8 @@ impl ScriptTurns {
         self.release(key);
     }
 
-    /// Removes a script from the queue of `key`, and returns its entry if it was still waiting. `is_made` is true if
-    /// the script's write was applied.
+    /// Removes the script of `client` from the queue of `key`. Returns the script if it was still waiting to run.
+    /// `is_made` is true if the script's write was applied.
     pub(super) fn leave(
         &mut self,
         key: &ObjectKey,
@@ -171,7 +173,8 @@ impl ScriptTurns {
         self.keys.values().flat_map(|turns| turns.waiting.range(..late(turns)).copied()).collect()
     }
 
-    /// Schedules `key` if its next waiting script can run, or removes its entry if no scripts are left.
+    /// Updates the script queue of `key` after a change. If the queue's next script can run, marks the key as ready. If
+    /// no scripts are left, deletes the queue.
     fn release(&mut self, key: &ObjectKey) {
         let Some(turns) = self.keys.get(key) else { return };
         if !turns.waiting.is_empty() {
