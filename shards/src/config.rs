@@ -53,7 +53,8 @@ pub struct NodeConfig {
     pub join: Vec<String>,
     /// The number of virtual nodes in the ring, as the exponent b of 2^b. Used when a cluster is founded.
     pub vnode_bits: VNodeBits,
-    /// True if a new cluster may get more virtual nodes than `vnode_bits` specifies, to balance its shards.
+    /// True if a new cluster may get more virtual nodes than `vnode_bits` specifies, so that they are spread evenly
+    /// over the shards.
     pub may_raise_vnode_bits: bool,
     /// The keyspaces of a newly founded cluster.
     pub keyspaces: Vec<Keyspace>,
@@ -87,7 +88,8 @@ pub struct NodeConfig {
     pub anonymous_clients: Arc<AnonymousClients>,
     /// The server certificate presented to TLS clients.
     pub certificate: Arc<ServerCertificate>,
-    /// The cluster keys, which encrypt the files and which a new member must know; `None` if no key is configured.
+    /// The cluster keys: shared secrets that encrypt the node's files, and that a new member must know. `None` if no
+    /// key is configured.
     pub cluster_keys: Option<ClusterKeys>,
     /// Latency threshold of the slow request log, which lists the slowest requests of each second.
     pub slow_after: Duration,
@@ -104,7 +106,7 @@ impl NodeConfig {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CacheSizing {
     Fixed,
-    /// The cache also gets the part of [`NodeConfig::filter_bytes`] that is unused.
+    /// The object cache gets its base size, plus the unused part of the memory budget [`NodeConfig::filter_bytes`].
     Borrowing,
     /// Like `Borrowing`, and the cache shrinks while the machine is short of memory.
     Yielding,

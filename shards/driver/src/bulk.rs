@@ -20,7 +20,7 @@ use crate::shard::Shard;
 /// The bulk requests of a shard to its store thread.
 #[derive(Debug, Default)]
 pub(crate) struct BulkRequests {
-    /// The requests to send to the store thread at the end of this turn of the event loop.
+    /// The requests to send to the store thread at the end of the current event loop iteration.
     unsent: Vec<StoreRequest>,
     /// The bulk change (ingest, import or range drop) that the store thread has not completed yet.
     pending: Option<PendingChange>,
@@ -33,8 +33,8 @@ enum PendingChange {
     Drop { ranges: Vec<(u128, u128)> },
 }
 
-/// The count and latest timestamp of the records that an import has accepted. Updated on the flush thread, and read
-/// after the store thread has answered.
+/// The number of records that an import into the store has accepted, and their latest timestamp. The flush thread
+/// updates both values. The shard reads them after the store thread has answered.
 #[derive(Debug, Default)]
 struct AcceptedRecords {
     count: AtomicU64,
@@ -131,7 +131,7 @@ impl Shard {
     /// Returns true if the store can accept a bulk change. Otherwise reports the change to the protocol core as failed.
     ///
     /// Bulk changes are refused while a data loss is not yet recorded durably. Until then the gap in the store is the
-    /// only evidence of the loss.
+    /// only evidence of the loss, and a bulk change could overwrite it.
     fn may_change_in_bulk(&mut self) -> bool {
         let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
         if !may_change {

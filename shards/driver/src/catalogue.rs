@@ -28,7 +28,8 @@ pub(crate) struct CatalogueJobs {
     /// The sample of the memtable's keys that is currently being collected.
     recent: Option<RecentKeys>,
     /// The shard's log sequence number and checkpoint count when the last sample of memtable keys began. If both are
-    /// unchanged, no new sample is needed. `None` means that the stored key names have changed since that sample.
+    /// unchanged, no new sample is needed. `None` forces a new sample, and is set when the index of key names has
+    /// changed.
     sampled: Option<(Lsn, u64)>,
     next_sample: Instant,
 }

@@ -26,7 +26,7 @@ use crate::shard::{Shard, ShardPhase};
 /// The state of the current checkpoint, and measurements of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
-    /// The frozen memtable that the store thread has not taken yet.
+    /// The frozen memtable that waits for the store thread to start writing it to the sorted store.
     pub(crate) wanted: Option<Arc<FrozenMemtable>>,
     /// The frozen memtable that is durable in the sorted store but not yet recorded in the manifest.
     pub(crate) applied: Option<Arc<FrozenMemtable>>,
@@ -38,8 +38,8 @@ pub(crate) struct Checkpoint {
     pub(crate) seconds_a_byte: f64,
     /// When space was last freed on a full disk.
     pub(crate) relieved_at: Instant,
-    /// On a full disk, deletes are written to the sorted store ahead of their checkpoint. This is the log sequence
-    /// number up to which all deletes have been written that way.
+    /// The log sequence number up to which all deletes have been written to the sorted store early. On a full disk,
+    /// deletes are written without waiting for the next checkpoint, in order to free space.
     pub(crate) deletes_written: Arc<AtomicU64>,
 }
 

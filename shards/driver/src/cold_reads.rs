@@ -167,9 +167,9 @@ impl Shard {
 
     /// True if no other replica holds the key.
     ///
-    /// This decides how reads from a range with lost data are handled. Without other replicas, a stored object is
-    /// reported as unreadable if a newer version may have been lost. With other replicas, the protocol core serves
-    /// nothing from that range until they have answered.
+    /// The result decides how a read is handled in a token range that has lost data. If this is the only replica, a
+    /// stored object is reported as unreadable when a newer version may have been lost. If there are other replicas,
+    /// the protocol core serves nothing from that range until they have answered.
     pub(crate) fn is_only_copy(&self, key: &ObjectKey) -> bool {
         let keyspace = self.view().keyspace(key.keyspace());
         keyspace.is_none_or(|keyspace| self.view().copies_of(keyspace) == 1)
@@ -188,7 +188,7 @@ impl Shard {
     }
 
     /// Handles the exit of the store thread by failing all reads and bulk changes that the protocol core still awaits.
-    /// Range scans are left unanswered, which keeps this shard out of repair.
+    /// Range scans are left unanswered. Repair depends on these scans, so this shard takes no further part in it.
     fn lose_store_thread(&mut self, now: Now, reason: String, out: &mut Outputs) {
         let shard = self.index.0;
         tracing::error!(shard, reason, "the storage thread has exited; keys that are not in memory cannot be read");

@@ -42,7 +42,7 @@ const RATE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Control {
     pub(crate) gossip: Gossip,
-    /// The last report of each other shard of this node, and when it came.
+    /// The latest state report of each other shard of this node, with its arrival time.
     parts: Vec<Option<(Instant, NodeState)>>,
     pub(crate) agreement: Agreement,
     /// When this node adopted its current view.
@@ -330,7 +330,8 @@ impl Shard {
         (is_gone && is_behind).then(|| PeerAdmitted { topology: topology.without_secrets() })
     }
 
-    /// Handles a topology that a dialled peer returned in place of a greeting.
+    /// Handles a topology that the peer `from` has sent instead of accepting this shard's outgoing link. A peer does so
+    /// when this node has been removed from the cluster.
     pub fn on_topology(&mut self, now: Now, from: NodeId, told: PeerAdmitted, out: &mut Outputs) {
         self.on_agreement_message(now, from, AgreementMessage::Decided { topology: told.topology }, out);
     }

@@ -1,9 +1,9 @@
 //! Saves the repair cursors in the shard's catalogue (its metadata store), and loads them at the next start. A repair
 //! cursor is the position in another replica's log up to which this shard has merged everything.
 //!
-//! After a power cut the catalogue may return older cursors, which a data loss has since made invalid. To detect this,
-//! the saved value starts with the ID of the shard's log history and its count of recorded data losses. The value is
-//! ignored unless both match the manifest.
+//! After a power cut the catalogue may return older cursors. If the shard has lost data since they were saved, they are
+//! invalid. To detect this, the saved value starts with the ID of the shard's log history and its count of recorded
+//! data losses. The value is ignored unless both match the manifest.
 
 use std::collections::BTreeMap;
 

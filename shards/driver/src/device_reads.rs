@@ -1,8 +1,9 @@
 //! Reads keys from the runs (sorted files on disk). The shard requests many pages from the device concurrently, and
 //! they may complete in any order.
 //!
-//! A lookup is queued until a slot for a device read is free. After each read, the lookup either continues with another
-//! read, returns its result, or is handed to the store thread.
+//! The number of concurrent device reads is limited, so a lookup is queued until it may start one ("a free slot" in the
+//! diagram). After each read, the lookup either continues with another read, returns its result, or is handed to the
+//! store thread.
 //!
 //! ```text
 //! load ─► queued ──a free slot──► Output::Read ──read_done──► the next run, the result, or the store thread
@@ -27,11 +28,11 @@ pub struct ReadId(usize);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeviceReads {
-    /// Disk lookups that have not started yet. When the queue grows long, lookups whose operation has already ended are
-    /// removed. The limit on concurrent operations therefore also bounds this queue.
+    /// Disk lookups that have not started yet. When the queue grows long, it is pruned of lookups whose requesting
+    /// operation has already ended. The limit on concurrent operations therefore also bounds this queue.
     queued: VecDeque<ColdRead>,
-    /// The length of the queue of disk lookups after obsolete entries were last removed, or its smallest length since
-    /// then.
+    /// The smallest length that the queue of disk lookups has had since it was last pruned of obsolete lookups. The
+    /// queue is not pruned again before it has grown to twice this length.
     awaited: usize,
     /// The gets that wait for a device read, indexed by read id.
     slots: Vec<Option<ColdGet>>,
@@ -48,8 +49,8 @@ impl DeviceReads {
         self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
     }
 
-    /// Since when reads have been in progress without any of them completing. A busy device that still answers is not
-    /// stalled, however long its queue is.
+    /// Returns the time since which the device has had reads in progress without completing any. This detects a stalled
+    /// device. A busy device that still completes reads does not count as stalled, however long its queue is.
     pub(crate) fn unanswered_since(&self) -> Option<Instant> {
         (0 < self.in_progress()).then_some(self.progress_at)
     }

@@ -11,10 +11,10 @@ use crate::log_tasks::since_start;
 use crate::output::Outputs;
 use crate::shard::Shard;
 
-/// The state of the shard's file system, observed by a thread that may block.
+/// The result of checking the shard's file system. The check may block, so a separate thread performs it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskLook {
-    /// Free space.
+    /// The free space of the file system.
     pub room: Room,
     /// How long the current file system check has been running, if there is one. This reveals a hung disk even if
     /// nothing is being written.

@@ -29,8 +29,8 @@ pub struct JobStart {
     pub lineage: u64,
     /// The log sequence number up to which the sorted store durably holds all records.
     pub upto: Lsn,
-    /// An upper bound on the timestamps that the shard's hybrid logical clock has issued. It is the largest such bound
-    /// stored in the log records up to `upto`.
+    /// An upper bound on the timestamps that the shard's hybrid logical clock has issued. Log records store such
+    /// bounds, and this is the largest one in the records up to `upto`.
     pub hlc_bound: u64,
     /// The data that the shard has lost and not recovered.
     pub wounds: Wounds,
@@ -45,8 +45,9 @@ pub struct ShardJob {
 }
 
 impl ShardJob {
-    /// Creates a job that starts without waiting for a checkpoint. `begin` must not block: it should only notify
-    /// another thread. If `is_cancelled` is set before the job starts, the job is dropped.
+    /// Creates a background job that starts without waiting for a checkpoint. The callback `begin` starts the job. It
+    /// must not block, and should only notify another thread. If `is_cancelled` is set before the job starts, the job
+    /// is dropped.
     pub fn new(is_cancelled: Arc<AtomicBool>, begin: impl FnOnce(JobStart) + Send + 'static) -> ShardJob {
         ShardJob { begin: Box::new(begin), needs_checkpoint: false, is_cancelled }
     }
@@ -158,7 +159,8 @@ impl Shard {
     }
 
     /// Clears the data loss marks (wounds) of ranges that were repaired from other replicas. Lost data that has no
-    /// other copy stays marked.
+    /// other copy stays marked. If `votes` is false, the ranges keep a mark that bars this replica from Paxos votes on
+    /// their registers.
     pub(crate) fn forget_wounds(&mut self, votes: bool) {
         let view = self.view();
         let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);

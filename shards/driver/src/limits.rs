@@ -17,8 +17,8 @@ pub const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 pub const CATALOGUE_STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two counts of the keys in each keyspace of a shard.
 pub const CATALOGUE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause before the memtable's keys are sampled again is this duration times the number of keys in the previous
-/// sample. The duration is 200 times the cost of looking up one key in the index of key names.
+/// The pause between two samples of the memtable's keys, per key in the previous sample. It is 200 times as long as
+/// looking up one key in the index of key names takes.
 pub const RECENT_KEY_PAUSE: Duration = Duration::from_millis(1);
 /// Time between two attempts to free space on a full disk. Each may write some small files.
 pub const RELIEF_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,8 +34,8 @@ pub const FILL_FREE: f64 = 0.125;
 pub const WRITES_WAIT_MAX: Duration = Duration::from_millis(25);
 /// Time between two checks whether a ring change is complete. Each check inspects all virtual nodes.
 pub const CONCLUDE_LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Grace period after a topology change. During it, a member that has sent no gossip is assumed to be starting up, and
-/// no other node may take that member's name.
+/// Grace period after a topology change. During this period, a member that has sent no gossip is assumed to be starting
+/// up, and no other node may take that member's name.
 pub const HEARD_WITHIN: Duration = Duration::from_secs(5);
 /// Maximum number of a node's admin calls that wait for answers.
 pub const CALLS_MAX: usize = 4096;
@@ -44,15 +44,17 @@ pub const CALL_WITHIN_MAX: Duration = Duration::from_secs(30);
 /// Staggers the proposals to complete a topology change, so that they do not collide. Each voting member waits for this
 /// duration times its rank among the voters before it proposes.
 pub const CONCLUDE_AFTER: Duration = Duration::from_millis(1000);
-/// Delay before members that run on copied data directories are proposed to get their topology votes back. The set of
-/// such members must stay unchanged for this long, which is enough to detect a second node with the same name.
+/// Delay before a proposal to restore the right to vote on the topology to members that run on copied data directories.
+/// The set of such members must stay unchanged for this long, which is enough to detect a second node with the same
+/// name.
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);
-/// Shard utilisation, in percent, from which a busy shard delays replication messages until its next log batch.
+/// The shard utilisation, in percent, at or above which a shard delays replication messages until its next log batch.
 pub const SEND_DELAY_BUSY_PERCENT_MIN: u8 = 50;
 /// Number of unsent bytes on one peer link at which delayed replication messages are sent immediately. It is slightly
 /// less than the amount that TLS encrypts for one send.
 pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;
-/// Maximum gets that wait for a device read: twice the number of reads in flight, so that the device never idles.
+/// Maximum number of gets with an outstanding device read. It is twice the number of reads in flight, so that the
+/// device never idles.
 pub const DEVICE_READS_MAX: usize = 128;
 /// Queue length above which the queue of unstarted disk lookups is pruned. Pruning removes the lookups whose operation
 /// has already ended.

@@ -1,7 +1,8 @@
-//! The only writer of a shard's log and manifest. It performs one task at a time.
+//! The only writer of a shard's log and manifest. It performs one operation at a time, such as writing a batch of
+//! records.
 //!
 //! The writer makes no decisions. A batch that the disk refuses goes back to the shard, which retries it in a new
-//! segment until the disk takes it. Until then the batch counts neither as durable nor as lost.
+//! segment until the disk accepts it. Until then the batch counts neither as durable nor as lost.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub enum LogTask {
     /// Record in the manifest that the sorted store durably holds `table`, and remove the log segments that are not needed any more.
     FinishCheckpoint {
         table: Arc<FrozenMemtable>,
-        /// Whether one old segment may be kept for reuse.
+        /// True if one of the obsolete log segment files may be kept for reuse instead of being deleted.
         keeps_spare: bool,
     },
     /// Release some of the log's disk space, because the disk is full.
@@ -31,9 +32,11 @@ pub enum LogTask {
     },
     /// Record the wounds (ranges with lost data) durably in the manifest.
     NoteWounds(Wounds),
-    /// Allocate the disk space that the log reserves for a full disk, initially or after it was used.
+    /// Allocate the disk space that the log keeps in reserve for when the disk is full. This is done at the start, and
+    /// again after the reserve was used.
     RefillReserve,
-    /// Record the end of the log, as the last task. Without this record the next start recovers as after a crash, which loses nothing.
+    /// Record where the log ends. This is the log writer's last operation before shutdown. Without this record the next
+    /// start recovers as after a crash, which loses nothing.
     Seal,
 }
 
@@ -52,7 +55,8 @@ pub enum LogDone {
     CheckpointFinished(Arc<FrozenMemtable>),
     /// The manifest could not be written, so the checkpoint is not finished.
     CheckpointRefused { table: Arc<FrozenMemtable>, error: StorageError },
-    /// The result of recording data losses: the recorded wounds and the new [`Manifest::wounds_noted`], or the error.
+    /// The result of recording data losses in the manifest. On success, it holds the recorded losses (wounds) and the
+    /// new value of [`Manifest::wounds_noted`].
     WoundsNoted(Result<(Wounds, u64), StorageError>),
     /// The result of freeing log space: true if some of the reserved space was released.
     RoomGiven(Result<bool, StorageError>),

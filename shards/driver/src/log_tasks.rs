@@ -25,7 +25,7 @@ use crate::shard::{Shard, ShardPhase};
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
     is_busy: bool,
-    /// True if the last task was a batch write.
+    /// True if the log writer's last operation was to write a batch of records.
     has_just_written: bool,
     /// When the last batch became durable.
     pub(crate) written_at: Instant,
@@ -61,7 +61,8 @@ enum End {
 }
 
 impl Shard {
-    /// If the log writer is idle, gives it its next task, if there is one.
+    /// If the log writer is idle, starts its next pending operation, such as writing a batch of records or updating the
+    /// manifest.
     pub(crate) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
         if self.log.is_busy || self.log.end != End::No {
             return;
@@ -108,8 +109,8 @@ impl Shard {
         Some(LogTask::NoteWounds(self.store.wounds().clone()))
     }
 
-    /// Returns the task that records an applied checkpoint in the manifest, if one is ready. Pending data losses
-    /// (wounds) must be recorded first.
+    /// Returns the log writer's operation that records a checkpoint in the manifest, if the sorted store has finished
+    /// writing one. Pending data losses (wounds) must be recorded first.
     fn next_finish(&mut self, now: Now) -> Option<LogTask> {
         let is_ready = !self.log.owes_wounds && self.disk.may_try(since_start(now));
         let table = self.checkpoint.applied.take_if(|_| is_ready)?;
@@ -191,7 +192,7 @@ impl Shard {
         !self.log.is_busy && self.is_durable()
     }
 
-    /// Handles the result of a log task. Call [`Shard::end_turn`] after it.
+    /// Handles the result of an operation of the log writer. Call [`Shard::end_turn`] afterwards.
     pub fn log_done(&mut self, now: Now, done: LogDone, out: &mut Outputs) {
         debug_assert!(self.log.is_busy, "invariant 3 of the turn: a log task ends, but none is in progress");
         self.log.is_busy = false;

@@ -26,8 +26,8 @@ pub enum Output {
     KeyInspected { origin: Origin, outcome: Result<Vec<Holding>, Refusal> },
     /// Perform an action on the links to other nodes. Never [`LinkAction::Changed`], which goes to the core.
     Link(LinkAction),
-    /// Perform this log task with [`ShardLog::perform`](crate::ShardLog::perform) and pass the result to
-    /// [`Shard::log_done`](crate::Shard::log_done). At most one task is in progress.
+    /// Perform this operation on the log with [`ShardLog::perform`](crate::ShardLog::perform), and pass the result to
+    /// [`Shard::log_done`](crate::Shard::log_done). At most one such operation is in progress.
     Log(LogTask),
     /// Read these pages, and pass them to [`Shard::read_done`](crate::Shard::read_done). Reads may end in any order.
     Read { id: ReadId, pages: PageRead },
@@ -36,15 +36,15 @@ pub enum Output {
     /// [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),
     /// Durably replace the node's saved state of the topology consensus, then call [`Shard::kept`](crate::Shard::kept).
-    /// Only the node's first shard emits this output, and it emits no further one until that call.
+    /// Only the node's first shard emits this output. It emits no second `Keep` before that call.
     Keep(Box<DurableState>),
-    /// Pass the new topology to all shards of the node, this one included, with [`Shard::adopt`](crate::Shard::adopt). If the node is not a
-    /// member of it, the node must stop.
+    /// Pass the new topology to all shards of the node, this one included, with [`Shard::adopt`](crate::Shard::adopt).
+    /// If the new topology does not list this node as a member, the node must stop.
     Adopt(Box<Topology>),
     /// The result of [`Shard::request`](crate::Shard::request): the epoch that contains the change, or why it was not made.
     Decided { id: u64, outcome: Result<u64, Undecided> },
-    /// A call from another node or this one to the admin service, which answers with
-    /// [`Shard::answer_call`](crate::Shard::answer_call).
+    /// Pass this call to the node's admin service, and return the answer with
+    /// [`Shard::answer_call`](crate::Shard::answer_call). The call comes from another node or from this one.
     Call { caller: CallerTicket, kind: u16, body: Bytes },
     /// The result of [`Shard::call`](crate::Shard::call).
     CallEnded { id: u64, outcome: Result<CallAnswer, CallFailure> },

@@ -97,8 +97,8 @@ impl Shard {
         }
     }
 
-    /// Answers from memory a get that another shard has forwarded or that is part of a batch. Returns `None` if the
-    /// core has to serve the request.
+    /// Tries to answer a get from memory. It is meant for gets that another shard has forwarded, and for gets inside a
+    /// batch request. Returns `None` if the protocol core has to serve the request.
     #[inline]
     pub(crate) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
         let DataRequest::Get { key, options } = &request.request else { return None };

@@ -45,7 +45,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Prefetches the objects and operations that these messages are about.
+    /// Prefetches into the CPU cache the stored objects and the in-progress operations that these peer messages refer
+    /// to.
     fn fetch_ahead_for(&self, messages: &[(Stamp, PeerMessage)]) {
         let mut read = Expected::new(Purpose::Read);
         let mut merged = Expected::new(Purpose::Write);

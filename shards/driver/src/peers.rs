@@ -1,7 +1,7 @@
-//! A shard's links (connections) to other nodes, and the information that it sends over them about its own node.
+//! A shard's links (connections) to other nodes, and the information about its own node that the shard sends over them.
 //!
-//! [`Links`] makes the decisions. Those that concern the core are passed to it immediately; the others go to the
-//! caller, which owns the sockets.
+//! [`Links`] decides what to do with each link. Decisions that concern the protocol core are passed to the core
+//! immediately. The other decisions go to the caller, which owns the sockets.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -48,7 +48,8 @@ pub struct Introduction {
     pub admin: Option<AdminPort>,
     /// The address of the port for Redis clients, if other machines can reach it.
     pub redis_addr: Option<Arc<str>>,
-    /// The key that identifies the data directory, if the node can authenticate with it.
+    /// The TLS key that identifies this node's data directory to other nodes. `None` if the node cannot authenticate
+    /// with such a key.
     pub key: Option<NodeKey>,
     /// True if the node has a cluster key (a shared secret). Members whose data directory is not recognised must then
     /// prove that they know it.
@@ -181,8 +182,8 @@ impl Shard {
     /// have agreed on.
     ///
     /// There is an exception for a node that has been unreachable for some seconds. It may have returned with a new
-    /// data directory and a new key, and too few members may be up to agree on that key. Such a node must prove that it
-    /// knows the cluster key instead, unless the cluster is open to any node.
+    /// data directory and a new key, while too few members are running to agree on that key. Such a node must prove
+    /// that it knows the cluster key instead, unless the cluster is open to any node.
     pub fn expected_key(&self, to: PeerShard) -> ExpectedKey {
         let Introduction { has_cluster_key, is_open, .. } = self.introduction;
         // A node that uses only loopback addresses accepts any peer, even if it is not configured as open.

@@ -8,20 +8,20 @@ use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, READMIT_AFTER};
 use crate::output::Outputs;
 use crate::shard::Shard;
 
-/// Tracks the members that run on copied data directories and have lost their votes.
+/// Tracks the members that have lost their right to vote on the topology because they run on copied data directories.
 #[derive(Debug, Default)]
 pub(crate) struct Readmission {
     looked: Instant,
     /// When the list of members on copied data directories (`copies`) last changed. The list must be stable before
-    /// those members may vote again. It keeps changing if two nodes run under one name, one on the original directory
-    /// and one on a copy, so neither gets its vote back.
+    /// those members may vote on the topology again. If two nodes run under one name, one on the original directory and
+    /// one on a copy, the list keeps changing. Neither node then regains its right to vote.
     since: Instant,
     copies: Vec<(u64, u64)>,
 }
 
 impl Shard {
-    /// Proposes to restore the votes of members on copied data directories, once that set is stable. Call it a few
-    /// times a second.
+    /// Proposes to let the members that run on copied data directories vote on the topology again, once the list of
+    /// these members is stable. Call it a few times a second.
     pub(crate) fn readmit_copies(&mut self, now: Now, out: &mut Outputs) {
         let Some(control) = &mut self.control else { return };
         if now.instant - control.readmission.looked < CONCLUDE_LOOK_INTERVAL {

@@ -1,7 +1,7 @@
 //! The receive buffer that all connections of one kind share, so that an idle connection needs no buffer of its own.
 //!
-//! Messages are slices of the buffer. While some are still in use, new bytes are appended after them, so a few
-//! long-running requests pin little memory.
+//! Decoded messages are slices of the buffer, and keep its memory alive. While some are still in use, new bytes are
+//! appended after them in the same allocation. A few long-running requests therefore pin little memory.
 
 use bytes::BytesMut;
 
@@ -33,8 +33,9 @@ impl ReceiveBuffer {
         &mut self.shared
     }
 
-    /// Appends to `rest` the bytes received since [`ReceiveBuffer::room`] was called with the same `rest`. The
-    /// connection may process them until [`ReceiveBuffer::take_back`].
+    /// Adds the newly received bytes to `rest`, a connection's unprocessed input. [`ReceiveBuffer::room`] must have
+    /// been called with the same `rest` before the read. The connection may process `rest` until
+    /// [`ReceiveBuffer::take_back`] is called.
     pub fn lend(&mut self, rest: &mut BytesMut) {
         self.is_lent = rest.len() <= REST_BYTES_MAX;
         if self.is_lent {

@@ -19,7 +19,7 @@ use crate::shard::Shard;
 /// The addresses of a node, from which the external address of its Redis port is derived.
 #[derive(Clone, Copy, Debug)]
 pub struct RedisReach<'a> {
-    /// The listen address of the Redis port; `listen` is that of the binary protocol.
+    /// The listen address of the Redis port. The binary protocol's listen address is in the field `listen`.
     pub redis: SocketAddr,
     pub listen: SocketAddr,
     /// The address advertised to clients of the binary protocol, HOST:PORT.
@@ -84,10 +84,10 @@ impl Shard {
     }
 }
 
-/// True if enough nodes are reachable to write at least half of the keys of some Redis database.
+/// True if, for some Redis database, at least half of the keys have enough reachable replicas to be written.
 ///
-/// Requiring all keys to be writable would be too strict. As soon as two nodes of a large cluster failed, no node could
-/// be reported to clients as available.
+/// Requiring all keys to be writable would be too strict. Two failed nodes in a large cluster would then make every
+/// node appear unavailable to clients.
 fn writes_most_keys(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> bool {
     let reachable = view.ring.nodes().iter().filter(|node| is_reachable(node.id)).count();
     if reachable == view.ring.nodes().len() {

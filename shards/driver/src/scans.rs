@@ -53,7 +53,8 @@ fn page_of(scanned: Scanned) -> Event {
     Event::Scanned { ticket: Ticket::from_u64(scanned.scan.tag), page }
 }
 
-/// Converts an entry to the core's type. Keys and objects were validated when they were stored.
+/// Converts one result of a store scan to the protocol core's type. Keys and objects were validated when they were
+/// stored.
 fn object_of(entry: ScanEntry) -> Option<ScannedObject> {
     let key = ObjectKey::from_routed(entry.routed)?;
     let object = entry.object.map(EncodedObject::decode).transpose().ok()?;

@@ -1,10 +1,10 @@
 //! Decides whether messages to peers are sent at the end of an event loop turn, or delayed to be batched with later
 //! ones.
 //!
-//! One send costs the kernel as much as ten replicated objects do. A write whose record is waiting for the next batch
-//! of the local log cannot become durable locally before that batch starts. So a busy shard holds the write's
-//! replication messages ("copies" below) until then, and sends them together with those of later turns. Any one of the
-//! four events in the diagram ends the delay.
+//! One socket send costs the kernel as much as the bytes of ten replicated objects do, so batching pays. A write whose
+//! record is waiting for the next batch of the local log cannot become durable locally before that batch starts. So a
+//! busy shard holds the write's replication messages ("copies" below) until then, and sends them together with later
+//! messages. Any one of the four events in the diagram ends the delay.
 //!
 //! ```text
 //! copies wait ──the log finishes a task | a tick | any other message | many bytes──► all are sent
@@ -38,8 +38,8 @@ impl SendDelay {
         self.is_due |= !is_copy || SEND_DELAY_BYTES_MAX <= unsent_bytes;
     }
 
-    /// Ends the send delay. Must be called when the log has finished a task, and at each tick, so that a hung disk does
-    /// not hold back replication.
+    /// Makes the delayed replication messages due for sending. Must be called whenever the log writer has finished an
+    /// operation. Must also be called at each tick, so that a hung disk does not hold back replication.
     pub fn expire(&mut self) {
         self.is_due = true;
     }

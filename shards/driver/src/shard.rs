@@ -287,7 +287,8 @@ impl Shard {
         wanted.fold(now.instant + IDLE_TICK_INTERVAL, Instant::min)
     }
 
-    /// Ends a turn of the event loop: emits the log tasks, store requests and jobs collected during the turn.
+    /// Ends an iteration of the event loop. Emits the work collected during the iteration: operations on the log,
+    /// requests to the store, and background jobs.
     pub fn end_turn(&mut self, now: Now, out: &mut Outputs) {
         self.perform_all(now, out);
         self.notify_overload(now, out);

@@ -43,7 +43,7 @@ impl Shard {
         self.store.dead_objects(horizon) + self.maintenance_report().sizes.store.dead_objects
     }
 
-    /// Tells the sorted store which deleted objects it may purge.
+    /// Tells the sorted store the timestamp up to which it may purge tombstones.
     pub(crate) fn notify_horizon(&mut self) {
         let horizon = self.view().sweeps.horizon.time.0;
         if horizon != 0 {
@@ -53,11 +53,11 @@ impl Shard {
     }
 
     /// Checks, after a change of the cluster view, whether this node runs on an outdated copy of its data directory.
-    /// `before` is the tombstone sweep state of the previous view.
+    /// `before` describes the tombstone sweeps (cluster-wide purges of deleted objects) that the previous view knew.
     ///
-    /// A tombstone sweep (a purge of deleted objects) needs the participation of all members. If this node has no
-    /// record of the second-to-last sweep, its directory must therefore be an old copy. That copy may hold objects that
-    /// were deleted since, so the node fetches all data again from the other replicas.
+    /// A sweep needs the participation of all members. If this node did not know the cluster's second-to-last sweep,
+    /// its directory must therefore be an old copy. That copy may hold objects that were deleted since, so the node
+    /// fetches all data again from the other replicas.
     pub(crate) fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
         let known = self.view().sweeps;
         if known.horizon != before.horizon {

@@ -35,8 +35,8 @@ struct KeptScript {
 }
 
 impl Interpreter {
-    /// Executes a script task and returns its reply. A script's changes to `key` are rolled back if it ends with an
-    /// error.
+    /// Executes a script-related Redis command, such as running or loading a script, and returns the encoded reply. If
+    /// a script ends with an error, its changes to `key` are rolled back.
     pub fn perform(&mut self, task: &ScriptTask, key: &mut ScriptKey, protocol: Protocol) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, protocol);

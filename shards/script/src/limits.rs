@@ -16,28 +16,30 @@ pub const INSTRUCTIONS_MAX: u32 = 100_000;
 /// of long strings can take 10 ms. It is prime so that, over many iterations of a loop, the checks fall on different
 /// instructions and reach all of them.
 pub const INSTRUCTIONS_UNCHECKED: u32 = 17;
-/// Number of elements that `table.insert` and `table.remove` may move without checking for holes (`nil` entries). Each
-/// hole can make Lua rebuild the table.
+/// Number of elements that Lua's `table.insert` and `table.remove` may move without a check for holes (`nil` entries).
+/// A longer move is refused if the list has holes, because each hole can make Lua rebuild the table.
 pub const MOVES_UNCHECKED: usize = 256;
 /// Maximum CPU time per script run, for scripts with few but slow instructions.
 pub const CPU_TIME_MAX: Duration = Duration::from_millis(100);
-/// Maximum CPU time of a transaction with scripts, during which all other scripts wait.
+/// Maximum CPU time of a transaction that contains scripts. All other scripts wait while such a transaction runs.
 pub const TRANSACTION_CPU_TIME_MAX: Duration = Duration::from_secs(1);
 /// Maximum total bytes of the replies of a transaction that contains scripts. Transactions without scripts have the
 /// same limit.
 pub const TRANSACTION_REPLY_BYTES_MAX: usize = 4 * MEMORY_BYTES_MAX;
-/// Maximum total bytes of the arguments of one `redis.call`, which may repeat the same string many times.
+/// Maximum total bytes of the arguments of one `redis.call`. The script's memory limit does not bound them, because a
+/// script can pass the same string many times.
 pub const CALL_BYTES_MAX: usize = 2 * MEMORY_BYTES_MAX;
 /// Maximum bytes logged per `redis.log` call.
 pub const LOG_BYTES_MAX: usize = 4096;
 /// Maximum memory of one script with its arguments and the data that it reads, in bytes.
 pub const MEMORY_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum memory of an interpreter state that is kept after a run, in bytes.
+/// Maximum memory, in bytes, that a script's Lua state may use and still be cached for the script's next run.
 pub const MEMORY_BYTES_KEPT: usize = 128 * 1024;
 /// Maximum bytes of a script's reply. The memory limit does not bound it, because a table can reference another one
 /// many times.
 pub const REPLY_BYTES_MAX: usize = 2 * MEMORY_BYTES_MAX;
-/// Maximum number of values in a script's reply, in which one table can appear many times.
+/// Maximum number of values in a script's reply. A separate limit is needed because a reply can reference the same
+/// table many times.
 pub const REPLY_ITEMS_MAX: usize = 65_536;
 /// Maximum nesting depth of tables in a script's reply.
 pub const REPLY_DEPTH_MAX: usize = 64;

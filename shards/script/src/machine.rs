@@ -124,7 +124,7 @@ impl Machine {
     }
 }
 
-/// The separator that marks, within an error text, the start of the location (script line) at which the error occurred.
+/// The separator in an error text between the message and the script line at which the error occurred.
 const PLACE: &str = "\0";
 
 impl Run {
@@ -249,7 +249,8 @@ fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     Ok(host)
 }
 
-/// The table that `redis.error_reply` (`field` is `err`) or `redis.status_reply` (`ok`) returns.
+/// Builds the Lua table that `redis.error_reply` or `redis.status_reply` returns. `field` is the table key for the
+/// text: `err` for an error, and `ok` for a status.
 fn reply_of(lua: &Lua, field: &str, arguments: MultiValue) -> mlua::Result<Table> {
     let reply = lua.create_table()?;
     match &arguments.into_vec()[..] {

@@ -1,8 +1,9 @@
-//! How a member rejoins with a different data directory, because the old one was lost or the new one is a copy of it.
+//! How a member rejoins with a different data directory: either the old directory was lost, or the new one is a copy of
+//! it.
 //!
-//! The votes that the old directory recorded in the topology consensus may be lost, so the new directory counts as a
-//! different voter with no earlier votes. The node announces the directory once it is serving, and has no vote until
-//! the members have agreed on it.
+//! The old directory stored the member's votes in the topology consensus, and these may be lost. The new directory
+//! therefore counts as a different voter with no earlier votes. The node announces the new directory once it is
+//! serving. It cannot vote until the members have agreed on that directory.
 
 use std::thread;
 use std::time::Instant;
