@@ -21,18 +21,18 @@ pub struct Boot {
     pub actor: ActorId,
     /// The upper bound of the hybrid logical clock, as recovered from disk.
     pub hlc_bound: Hlc,
-    /// Any number that differs between starts, such as a time or a random number. It seeds the tickets (operation IDs),
-    /// so that late replies to the previous run of the process match no request of this run.
+    /// A number that differs between starts of the process, such as a time or a random number. Operation IDs are
+    /// derived from it, so that a late reply to a request from before the restart matches no current request.
     pub salt: u64,
     /// The last record in the log. All records up to it are durable, and the next append follows it.
     pub recovered: Lsn,
     /// Ranges in which stored data are lost or were never received.
     pub wounded: Vec<TokenRange>,
-    /// Token ranges whose lost data are restored, but in which this replica does not vote in Paxos rounds for registers
-    /// yet.
+    /// Token ranges in which this replica must not vote in Paxos rounds yet. The replica has lost data in these ranges,
+    /// and repair has already restored the data.
     pub non_voting: Vec<TokenRange>,
-    /// How far this shard had synchronized with other replicas before the restart, as returned by
-    /// [`crate::ShardCore::saved_cursors`]. Empty if the shard has since lost data in a range that is not listed in
+    /// The saved progress of repair: how far this shard had synchronized with each other replica before the restart.
+    /// The bytes come from [`crate::ShardCore::saved_cursors`]. They must be empty if a later data loss is missing from
     /// `wounded`.
     pub cursors: bytes::Bytes,
     /// The limits on the resources that repair may use.

@@ -24,7 +24,7 @@ impl Deadline {
     }
 
     /// Expands the 32-bit deadline to a full instant, given the current time `now` on the receiver's clock. Returns
-    /// `None` if there is no deadline. Valid for deadlines within 24 days of `now`.
+    /// `None` if there is no deadline. The result is correct only if the deadline is within 24 days of `now`.
     pub fn instant(self, now: Instant) -> Option<Instant> {
         if self == Deadline::UNSAID {
             return None;
@@ -36,9 +36,9 @@ impl Deadline {
 
 /// An estimate of another node's monotonic clock, which is never ahead of the real value.
 ///
-/// Each message carries the sender's clock, which has advanced by the time the message arrives. So the message with the
-/// shortest delay gives the best estimate. The two clocks may run at different rates, so a reading loses precision with
-/// age.
+/// Each message carries a reading of the sender's clock. The reading is outdated by the message's delay, so the least
+/// delayed message gives the best estimate. The two nodes' clocks may run at different rates, so a reading loses
+/// precision with age.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RemoteClock {
     /// The remote clock minus the local clock, in nanoseconds, and the local time of that reading.
@@ -69,8 +69,8 @@ impl RemoteClock {
         self.when(end).map_or(Deadline::UNSAID, Deadline::at)
     }
 
-    /// The time since the message arrived on which the estimate of the remote clock is based; `None` if no message has
-    /// arrived.
+    /// The age of the estimate of the remote clock: the time since the message that it is based on arrived. `None` if
+    /// no message has arrived.
     pub fn age(&self, now: Instant) -> Option<Duration> {
         self.reading.map(|(_, read)| now - read)
     }

@@ -59,8 +59,8 @@ pub enum Effect {
         ranges: Vec<TokenRange>,
         /// Read full objects, not only their digests.
         whole: bool,
-        /// If set, the scan needs only the key names of this keyspace, without digests. For a small keyspace, the store
-        /// can list them from its index of key names, without reading other keyspaces.
+        /// If set, the scan needs only the key names of this keyspace, without digests. If the keyspace is small, the
+        /// store can take the names from its index of key names, without reading other keyspaces.
         keyspace: Option<Bytes>,
     },
     /// Read one page of the objects in these token ranges that were written by log records after `since`. Objects that
@@ -78,8 +78,8 @@ pub enum Effect {
         /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
     },
-    /// Delete these token ranges from the sorted store, unless the store has meanwhile received a log record later than
-    /// `upto`. Answered like [`Effect::Ingest`].
+    /// Delete these token ranges from the sorted store. Nothing is deleted if the store already holds a write from a
+    /// log record later than `upto`. Answered like [`Effect::Ingest`].
     DropRanges {
         /// The token ranges to drop, sorted and disjoint.
         ranges: Vec<TokenRange>,
@@ -94,8 +94,8 @@ pub enum Effect {
         /// The page size in bytes. The page ends with the record that reaches this size.
         bytes_max: usize,
     },
-    /// Delete the saved list of ranges with lost data, because repair has restored everything that the other nodes
-    /// have. If `votes` is false, record on disk that this replica must still abstain from Paxos votes on some of its
+    /// Repair has restored all lost data that the other nodes have, so delete the saved list of ranges with lost data.
+    /// If `votes` is false, also record on disk that this replica must still abstain from Paxos votes on some of its
     /// registers.
     Healed { votes: bool },
     /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
@@ -113,8 +113,8 @@ pub struct Holding {
     pub answer: Option<FetchAnswer>,
 }
 
-/// The times at which a request passed each stage in the shard that answers it, in chronological order. The interval
-/// between two of them is the wait for one resource, and is zero if there was no wait.
+/// The times at which a request reached each stage in the shard that answers it. The fields are in chronological order.
+/// The interval between two consecutive fields is the wait for one resource, and is zero if there was no wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTimings {
     /// When the request began to execute. Until then it waited for its shard to process it, for other writers of the

@@ -34,7 +34,7 @@ pub enum Event {
         stamp: Stamp,
         message: PeerMessage,
     },
-    /// A request of this shard was not sent, because the peer's version does not support it.
+    /// This shard's request to a peer was not sent, because the peer's protocol version does not support that request.
     PeerTooOld {
         ticket: Ticket,
         peer: PeerShard,
@@ -76,7 +76,7 @@ pub enum Event {
         /// The keys of the corrupt objects, as far as known.
         keys: Vec<ObjectKey>,
     },
-    /// An operator's command for repair.
+    /// An operator has issued a repair command.
     Ordered {
         order: RepairCommand,
     },
@@ -164,7 +164,8 @@ pub enum LoadResult {
     Object {
         /// The stored object, in canonical encoding.
         object: EncodedObject,
-        /// The log record of the object; `Lsn(0)` if it is in the sorted store and thus durable.
+        /// The sequence number of the log record that wrote the object. It is `Lsn(0)` if the object comes from the
+        /// sorted store, and is therefore durable.
         lsn: Lsn,
     },
     /// An object was stored under the key, but its bytes are permanently lost.

@@ -35,13 +35,13 @@ const TALLIES_MAX: usize = KEYS_MAX + CUT;
 const HALF_LIFE_SECONDS: f64 = 15.0;
 /// The exponential decay constant of the counts, per second.
 const FADING: f64 = core::f64::consts::LN_2 / HALF_LIFE_SECONDS;
-/// How often the request counts are decayed, in nanoseconds. In between, new requests are given a higher weight, which
-/// has the same effect.
+/// The interval at which the exponential decay is applied to the request counts, in nanoseconds. Between two such
+/// updates, new requests get a gradually higher weight, which is equivalent to a continuous decay.
 const FADE_AFTER: u64 = 1_000_000_000;
 /// The time window that the reported rates describe.
 pub const WINDOW: Duration = Duration::from_secs(60);
-/// The target number of requests to sample per second. The sampling rate is adjusted every second. For example, it is
-/// halved after a second that produced twice the target.
+/// The target number of requests to sample per second. The sampling rate is adjusted every second to meet the target.
+/// For example, the rate is halved after a second with twice as many samples as the target.
 const LOOKS: u32 = 128;
 /// The limit on how sparse sampling can become: on average, at least one in this many requests is sampled.
 const GAP_MAX: u32 = 1024;
@@ -68,15 +68,15 @@ pub struct Hottest {
 #[derive(Debug)]
 pub struct HotKeys {
     tallies: HashMap<Token, Tally, BuildHasherDefault<LowBits>>,
-    /// An upper bound on the number of counters in `tallies` that hold a copy of their key.
+    /// An upper bound on the number of key names stored in `tallies`. A counter there stores the name of its key only
+    /// once the key is hot.
     names: usize,
     /// The count of all requests, with older ones decayed exponentially. Dividing it by `seconds`, the elapsed time
     /// decayed in the same way, gives the request rate.
     requests: f64,
     seconds: f64,
     faded_at: Instant,
-    /// The number of requests left until the next sample. `gap` is the total number of requests between the previous
-    /// sample and the next.
+    /// A countdown of the requests until the next one is sampled. It starts at `gap` after each sample.
     left: u32,
     gap: u32,
     gap_mean: u32,
@@ -151,7 +151,8 @@ impl HotKeys {
         self.tallies.values().map(|tally| tally.requests).fold(0.0, f64::max) / self.requests
     }
 
-    /// Takes a sample: attributes all requests since the last sample to `key`, so that the counts add up to the total.
+    /// Counts a sampled request for `key`. The sample is weighted by the number of requests since the previous sample,
+    /// so that the counts of all keys add up to the total number of requests.
     fn look(&mut self, key: KeyRef<'_>, now: Instant) {
         if self.faded_at.0 + FADE_AFTER <= now.0 {
             self.fade(now);
@@ -223,8 +224,9 @@ impl HotKeys {
         self.looks = 0;
     }
 
-    /// Returns two values: the factor by which the request counts have decayed since they were last updated, and the
-    /// elapsed time in seconds, decayed in the same way. That time is the divisor for request rates.
+    /// Computes the decay up to `now` without applying it. The first value is the factor by which the request counts
+    /// have decayed since their last update. The second is the total observation time in seconds, decayed like the
+    /// counts. A count divided by that time is a request rate.
     fn faded(&self, now: Instant) -> (f64, f64) {
         let since = (now - self.faded_at).as_secs_f64();
         let kept = 0.5_f64.powf(since / HALF_LIFE_SECONDS);

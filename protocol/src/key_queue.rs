@@ -35,8 +35,8 @@ pub(crate) fn begin(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     begin_knowing(ticket, None, operations, cx);
 }
 
-/// Runs the write operation of `ticket` immediately, or queues it until its key is loaded. If the caller already has
-/// the key's stored state, it passes that in `known`, which saves the load.
+/// Runs the write operation with the ID `ticket` immediately, or queues it until its key is loaded from the store. If
+/// the caller already has the key's stored state, passing it in `known` avoids the load.
 pub(crate) fn begin_knowing(
     ticket: Ticket,
     known: Option<LoadResult>,
@@ -78,8 +78,8 @@ pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// The key of a writer, and whether the stored object must be loaded first. `None` if the writer has ended, for example
-/// at its deadline.
+/// Returns the key that the write operation with the ID `ticket` writes, and whether the stored object must be loaded
+/// first. Returns `None` if the operation has ended, for example at its deadline.
 fn writer(ticket: Ticket, operations: &mut InFlight) -> Option<(&ObjectKey, bool)> {
     match operations.get_mut(ticket)? {
         Operation::Put(put) => put.wants(),

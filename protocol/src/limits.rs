@@ -23,11 +23,13 @@ pub const PEER_BODY_BYTES_MAX: usize = OBJECT_BYTES_MAX + KEY_BYTES_MAX + 1024;
 /// Maximum size of an object including all its siblings, in bytes. A reply with such an object still fits into a
 /// client's frame, together with the causal context and the quorum details.
 pub const OBJECT_BYTES_MAX: usize = 7 * 1024 * 1024;
-/// Maximum size of an object that a put may create, in bytes. Two siblings of the maximum value size fit. Merging such
-/// objects from three partitioned replicas still gives a valid object.
+/// Maximum size of an object that a put may create, in bytes. It has space for two siblings of the maximum value size.
+/// It is a third of the limit for stored objects, so that three replicas can each reach it during a partition and still
+/// merge their copies.
 pub const OBJECT_PUT_BYTES_MAX: usize = OBJECT_BYTES_MAX / 3;
 pub const BATCH_ITEMS_MAX: usize = 1024;
-/// A key with more siblings (concurrent versions) than this is counted as a warning.
+/// The warning threshold for the number of siblings (concurrent versions) of a key. Keys above it are counted in the
+/// statistics.
 pub const SIBLINGS_WARN: usize = 25;
 /// Maximum number of siblings (concurrent versions) that writes may create for a key. A write that would add more is
 /// refused.
@@ -70,15 +72,16 @@ pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// Largest difference between a node's clock and those of its peers. Above it the node refuses to coordinate writes.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_millis(500);
-/// How far ahead of the hybrid clock its upper bound is set. The bound is logged, so that the clock can restart from it
-/// after a crash. While there are writes, a new bound is logged each time half of this duration has passed.
+/// How far ahead of the hybrid clock its upper bound is set. The bound is written to the log, so that the clock can
+/// restart from the bound after a crash. While there are writes, a new bound is logged each time half of this duration
+/// has passed.
 pub const HLC_BOUND_AHEAD: Duration = Duration::from_millis(400);
-/// The hybrid clock treats the disk as slow if logging the clock's upper bound takes longer than this. On such a disk,
-/// writes would otherwise have to wait for each new bound.
+/// If the hybrid clock's upper bound takes at least this long to become durable, the clock adapts to a slow disk: it
+/// logs its bounds earlier and sets them further ahead. Otherwise writes would have to wait for each new bound.
 pub const HLC_BOUND_LATE_AFTER: Duration = Duration::from_millis(200);
-/// On a slow disk, the hybrid clock's upper bound is set further ahead, by at most this much. That is enough for two
-/// syncs of the slowest disk that does not count as stalled. The price is that after a crash, the shard may be unable
-/// to coordinate writes for up to this time.
+/// The maximum extra time by which the hybrid clock's upper bound is set ahead on a slow disk. It covers two syncs of a
+/// disk that is just short of counting as stalled. After a crash the clock restarts at its bound, so the shard may be
+/// unable to coordinate writes for up to this time.
 pub const HLC_BOUND_LEAD_MAX: Duration = Duration::from_secs(2);
 /// A log sync counts as slow if it takes at least this long, as measured on the records that hold the hybrid clock's
 /// upper bound. The disk is reported as slow if all these syncs are slow for [`DISK_SLOW_FOR`].
@@ -102,23 +105,25 @@ pub const READ_TIMES_KEPT: Duration = Duration::from_secs(60);
 /// retries. A retry of a forgotten change may end with an unknown outcome. This is also the maximum number of requests
 /// in one Paxos attempt.
 pub const REGISTER_CLIENTS_MAX: usize = 64;
-/// Maximum time that a coordinator spends on a register request. Clients can then retry safely, because a change is
-/// applied only once. The limit also protects a replica that has lost its Paxos promises: after this time, no
-/// coordinator relies on them any more.
+/// The time limit of one Paxos attempt on a register, unless the coordinator is the only replica. A client's get or
+/// change fails after this time. The client can safely retry it, because a change is applied only once.
+///
+/// The limit also bounds how long a coordinator relies on a promise. So a replica that has lost its promises can vote
+/// again after this time.
 pub const REGISTER_TRY_MAX: Duration = Duration::from_secs(1);
 /// Maximum total size of the answers that a coordinator keeps for one read-modify-write edit of a register, in bytes.
 /// Each Paxos attempt that sends the edit adds one answer. Above the limit the edit is not retried, and its outcome is
 /// unknown.
 pub const EDIT_ANSWERS_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
-/// Maximum number of outcomes of clients' changes that a coordinator keeps in memory for one register, beyond those
-/// that fit in the register's record. It uses them to recognize retries, for as long as no other coordinator writes the
-/// register.
+/// Maximum number of outcomes of clients' changes that a coordinator keeps in memory for one register, after they were
+/// evicted from the register's record. The coordinator uses these outcomes to recognize retries, for as long as no
+/// other coordinator writes the register.
 pub const REGISTER_OLDER_MAX: usize = 2048;
 /// Maximum number of requests queued on one register; further ones get `Busy`. Requests are served
 /// [`REGISTER_CLIENTS_MAX`] at a time, so the last one waits for 16 attempts.
 pub const REGISTER_QUEUE_MAX: usize = 1024;
-/// Maximum number of registers whose last record a coordinator caches. The next change of a cached register takes one
-/// round trip.
+/// Maximum number of registers whose latest record a coordinator caches. With a cached record, the next change skips
+/// the Paxos prepare phase and takes one round trip.
 pub const REGISTER_LEADS_MAX: usize = 16 * 1024;
 /// Maximum total size of the register records that a coordinator caches, in bytes.
 pub const REGISTER_LEADS_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -138,7 +143,8 @@ pub const KEY_LIST_BYTES_MAX: usize = 64 * 1024;
 pub const KEY_LIST_ENTRIES_MAX: usize = 10_000;
 /// Maximum number of virtual nodes in one key listing request to a replica. Their IDs take 1 KiB.
 pub const KEY_LIST_VNODES_MAX: usize = 512;
-/// Maximum number of keys per listing answer that are read individually because the replicas disagree on them.
+/// Maximum number of gets that a key listing starts in one round of requests. Each get checks one key on which the
+/// replicas disagree.
 pub const KEY_LIST_DOUBTS_MAX: usize = 64;
 /// The time after which a shard returns the keys that it has found for a page of a key listing, however few they are.
 pub const KEY_LIST_WITHIN: Duration = Duration::from_millis(50);
@@ -166,8 +172,8 @@ pub const WATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// key. The rest of [`WATCH_BYTES_MAX`] is reserved for existing watches, so that they do not lose their space between
 /// two long polls.
 pub const WATCH_BYTES_NEW_MAX: usize = WATCH_BYTES_MAX / 8 * 7;
-/// Maximum number of entries in a shard's tail (its list of recent writes, for watches), at 16 bytes each. A client
-/// that is further behind is notified of all its keys.
+/// Maximum number of recent writes that a shard remembers for watches, at 16 bytes each. If a client has missed more
+/// writes than this, all its watched keys are reported to it as changed.
 pub const WATCH_TAIL_WRITES_MAX: usize = 64 * 1024;
 /// How long a shard keeps recording its writes for watches after the last `CHANGES` request.
 pub const WATCH_TAIL_KEPT: Duration = Duration::from_secs(60);
@@ -177,17 +183,18 @@ pub const WATCH_MEMORY_BYTES: usize =
 /// Maximum number of keys that a shard loads from its store concurrently for watches. The limit keeps watches from
 /// delaying gets.
 pub const WATCH_LOADS_MAX: usize = 16;
-/// Maximum number of reads that one follower (the client side of a watch) has in progress at one shard.
+/// Maximum number of reads that one watch client has in progress at one shard.
 pub const WATCH_READS_PER_SHARD_MAX: usize = 16;
-/// The time after which a watch client treats its read of a changed key as slow. If another replica has also reported a
-/// change of that key, the client may then read it there instead.
+/// The time after which a watch client considers its read of a changed key to be slow. The client may then read the key
+/// from another replica that has also reported a change of it.
 pub const WATCH_READ_SLOW_AFTER: Duration = Duration::from_millis(250);
 /// The first backoff of a watch client after a failed request. It doubles with each further failure.
 pub const WATCH_RETRY_AFTER: Duration = Duration::from_millis(10);
 /// Maximum backoff of a watch client after failed requests. It also bounds how long the client ignores a node that has
 /// recovered.
 pub const WATCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
-/// Maximum time before a watch client reads an expiring value again. It limits the effect of a wrong clock.
+/// The longest time that a watch client waits before it rereads a value with an expiry time. The limit keeps a wrong
+/// clock from hiding the expiry for long.
 pub const WATCH_EXPIRY_READ_WITHIN: Duration = Duration::from_secs(600);
 
 /// A change feed that resumes from a saved time starts its scan this much earlier. The overlap is needed because the
@@ -199,11 +206,12 @@ pub const FEED_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of entries in a shard's index from arrival times to log positions, which change feeds use to resume.
 /// With this many, a feed that resumes after a day repeats the changes of at most six hours.
 pub const FEED_SAMPLES_MAX: usize = 128;
-/// How stale a change feed's resume time may become. That time cannot pass the hybrid clock's upper bound on disk. So
-/// if the bound is older than this, a feed request logs a new one, which costs one sync.
+/// The maximum age of the hybrid clock's upper bound on disk while a change feed is served. The time from which a feed
+/// resumes is capped at that bound, so an old bound would hold the feed's progress back. If the bound is older, a feed
+/// request logs a new one, which costs one sync.
 pub const FEED_WATERMARK_STALE_AFTER: Duration = Duration::from_secs(1);
-/// Maximum memory of a shard's tail (its list of recent writes) for feeds, in bytes: enough for 25,000 short keys. A
-/// feed that is further behind is served by a store scan.
+/// Maximum memory of the list of recent writes that a shard keeps for change feeds, in bytes: enough for 25,000 short
+/// keys. A feed that needs older writes is served by a scan of the store.
 pub const FEED_TAIL_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory accounted for each entry in a shard's list of recent writes for feeds, in addition to its key, in bytes.
 /// It includes the queue's spare capacity.
@@ -221,14 +229,15 @@ pub const FEED_NOTIFICATION_BYTES: usize = 256;
 /// Maximum size of a reply to a feed request, in bytes, counted as the memory of its notifications: enough for 1,000
 /// short keys.
 pub const FEED_REPLY_BYTES_MAX: usize = 256 * 1024;
-/// The smallest reply size that a feed's client requests, in bytes, however many shards share its memory budget.
+/// The lower limit for the reply size that a change feed's client requests from a shard, in bytes. The client divides
+/// its memory budget among all shards that it reads from, but never requests less than this.
 pub const FEED_REPLY_BYTES_MIN: usize = 4 * 1024;
 /// The memory that a feed's client needs to remember the last state of one key, in bytes.
 pub const FEED_STATE_BYTES: usize = 96;
 /// Maximum number of reads that a feed's client has in progress at one shard.
 pub const FEED_READS_PER_SHARD_MAX: usize = 256;
-/// Maximum number of lagging members for which a change feed's cursor stores their own resume time. All other members
-/// share one.
+/// Maximum number of members that get their own resume time in a change feed's cursor. These are the members that lag
+/// furthest behind. All other members share one resume time.
 pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
 /// Minimum time between two cursors that a feed emits, so that a consumer has time to store each one.
 pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -241,18 +250,19 @@ pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);
 /// Target number of objects in a leaf of the Merkle tree that repair uses, unless memory is short. A leaf is the
 /// smallest token range whose hash is kept in memory.
 pub const LEAF_OBJECTS: u64 = 32;
-/// Maximum depth of a replica group's hash tree: 8^6 leaves, which take 6 MiB.
+/// Maximum depth of the Merkle tree of one replica group (the keys with the same virtual node and replication factor).
+/// A tree of this depth has 8^6 leaves, which take 6 MiB.
 pub const LEAF_LEVEL_MAX: u32 = 6;
-/// Memory for the hash tree leaves of a shard, in bytes: enough for five replica groups of any size.
+/// The memory for a shard's cached Merkle tree leaves, in bytes: enough for five trees of the maximum depth.
 pub const FINGERPRINT_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Hash tree leaves that no comparison has used for this time may be evicted. A running comparison uses them every few
-/// seconds.
+/// Cached Merkle tree leaves may be evicted once repair has not used them for this time. While repair is comparing two
+/// replicas, it uses the leaves every few seconds.
 pub const LEAVES_UNUSED_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of Merkle tree leaves whose hashes repair combines in one iteration of the event loop. This takes a
 /// few tenths of a millisecond.
 pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
-/// Maximum number of hash tree leaves whose fingerprints a comparison computes from the store in one step. Each leaf
-/// takes 96 bytes of memory during the step.
+/// Maximum number of Merkle tree leaves whose hashes repair computes from the store in one batch. Each leaf takes 96
+/// bytes of memory while its batch is read.
 pub const LEAVES_READ_MAX: usize = 1024;
 /// Maximum memory of all repair comparisons of a shard, in bytes: the cached hash tree leaves, plus the leaves that
 /// each scan is reading.
@@ -266,39 +276,42 @@ pub const PULLS_MAX: usize = 4;
 /// Maximum number of concurrent repair scans that a shard runs for its peers. Further requests get `Busy`.
 pub const SURVEYS_MAX: usize = 64;
 /// Maximum number of concurrent repair scans that a shard runs for a single remote shard, so that no peer takes all
-/// capacity. It is twice the number of repairs that the peer runs at once, because scans for repairs that it has
-/// abandoned may still be running.
+/// capacity. The limit is twice the number of repairs that a peer runs at once, because the scans of repairs that the
+/// peer has abandoned may still be running.
 pub const SURVEYS_PEER_MAX: usize = 2 * PULLS_MAX;
 /// Maximum total size of the objects that repair scans for peers hold in memory, in bytes. It fits a few objects of the
 /// maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
 pub const SURVEYS_BYTES_MAX: usize = 4 * OBJECT_BYTES_MAX;
-/// Maximum number of parts (token ranges) in one comparison request. The answer has 68 bytes for each.
+/// Maximum number of token ranges whose hashes repair requests from another replica in one message. The answer has 68
+/// bytes for each range.
 pub const COMPARE_PARTS_MAX: usize = 512;
-/// A part (token range) that differs between replicas is fetched if it has at most this many objects. Larger parts are
-/// split and compared again.
+/// If a token range differs between two replicas and has at most this many objects, repair fetches the objects. A
+/// larger range is split and compared again.
 pub const FEW_OBJECTS: u32 = 16;
-/// Approximate number of objects that a repair pull requests at a time. Merging them takes a few tenths of a
-/// millisecond, during which client requests wait.
+/// Approximate number of objects that repair requests from another replica at a time. Merging them takes a few tenths
+/// of a millisecond, during which client requests wait.
 pub const WANTED_OBJECTS: u32 = 32;
 /// Maximum number of objects in one answer to a repair request, if the receiver merges them one by one. Bulk copies,
 /// which skip the merge, have a higher limit.
 pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
-/// Maximum number of object hashes in one request of an incremental repair. The requester sends the hashes of its
-/// recently written objects, so that the source can omit those objects. The limit equals two pages of a store scan.
+/// Maximum number of object hashes in one request of an incremental repair. The requesting replica sends the hashes of
+/// its recently written objects, so that the answering replica can omit those objects. The limit equals two pages of a
+/// store scan.
 pub const NAMED_CHANGES: usize = 1024;
 /// Time limit of a repair scan for recently written objects, after which it returns a partial result. It is well below
 /// the requester's timeout, [`PULL_ANSWER_MIN`].
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
-/// The interval between incremental repairs of a replica group from one source replica. An incremental repair fetches
-/// only what the source has written since the previous one. After a restart, only the keys written within the last
-/// interval therefore need to be listed.
+/// The interval at which a replica runs an incremental repair from each other replica of the same keys. An incremental
+/// repair fetches only what the other replica has written since the previous repair. So the repair after a restart has
+/// to catch up on only one interval of writes from before the restart.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
-/// A shard still accepts repair cursors (positions in its log) that it issued up to this many restarts ago. A replica
-/// with an older cursor must do a full comparison.
+/// The number of restarts for which a shard's repair cursors stay valid. A repair cursor is a position in the shard's
+/// log from which another replica continues incremental repair. A replica with an older cursor must do a full
+/// comparison.
 pub const FORMER_RUNS_MAX: usize = 16;
-/// Maximum number of repair cursors that are saved across a restart. A cursor records how far one replica group is
-/// synchronized with one other replica; without it, the two must be compared in full. Each cursor takes 50 bytes, and
-/// all must fit into 1 MiB.
+/// Maximum number of repair cursors that a shard saves across a restart. A cursor records how far one group of keys is
+/// synchronized with one other replica. Without the cursor, the two replicas must compare those keys in full. Each
+/// cursor takes 50 bytes, and all must fit into 1 MiB.
 pub const SAVED_PAIRS_MAX: usize = 20_000;
 /// Maximum number of token ranges whose objects repair requests from another replica in one message.
 pub const WANTED_PARTS_MAX: usize = 256;
@@ -315,84 +328,90 @@ pub const OBJECTS_ANSWER_MAX: usize = 2 * FILL_OBJECTS as usize;
 /// bypassing the log. The next batch can be collected during that write.
 pub const INGEST_BYTES: usize = 16 * 1024 * 1024;
 /// When repair copies data in bulk, it joins adjacent token ranges into one request until they hold this many objects.
-/// Longer ranges would be slow, because for every page the source lists all keys that its memtable has in the whole
-/// range.
+/// Longer ranges would be slow: for every page of its answer, the sending replica lists all keys that its memtable has
+/// in the whole range.
 pub const FILL_RANGE_OBJECTS: u32 = 8192;
 /// Maximum size of the stored records in one message when repair copies data in bulk, in bytes.
 pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
 /// The default rate at which all shards of a node together copy data in bulk from other replicas, in bytes per second.
 /// It is two thirds of a 10 Gbit/s link.
 pub const NODE_FILL_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(800 * 1024 * 1024).expect("it is more than 0");
-/// The delay before the data of virtual nodes that have moved away are dropped, so that several are dropped together.
+/// The delay before a shard deletes the data of a virtual node that has moved to other nodes. The delay lets the shard
+/// delete several virtual nodes together.
 pub const DROP_VNODES_AFTER: Duration = Duration::from_millis(500);
 /// When repair copies data in bulk, it writes the buffered objects to the store after this time, even if the batch is
 /// not full.
 pub const INGEST_AFTER: Duration = Duration::from_secs(1);
 /// How long repair pauses a bulk copy when the store cannot keep up with it.
 pub const INGEST_PAUSE: Duration = Duration::from_millis(20);
-/// Maximum number of objects that a repair pull accepts for one part (token range). Larger parts are split and compared
-/// again, so only a misbehaving source exceeds this limit.
+/// Maximum number of objects that repair accepts from another replica for one token range. Repair splits large ranges
+/// before it fetches them, so only a misbehaving replica exceeds this limit.
 pub const PART_OBJECTS_MAX: usize = LIST_ITEMS_MAX / 2;
 /// Maximum number of token ranges in one page of a scan.
 pub const SCAN_RANGES_MAX: usize = 512;
-/// Initial timeout for a repair request to another replica. It doubles after each failure, because that replica may
-/// have a lot to read. The replica keeps the hashes that it has already computed, so a retry has less to do.
+/// Initial timeout for a repair request to another replica. The timeout doubles after each failure, because that
+/// replica may have a lot to read. The replica keeps the hashes that it has already computed, so a retry has less to
+/// do.
 pub const PULL_ANSWER_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of times that the timeout of a repair request doubles. A lost request is therefore retried after at
 /// most 8 seconds.
 pub const PULL_PATIENCE_MAX: u8 = 3;
-/// Maximum duration of a repair pull, after which it is restarted. The objects already merged are kept. The limit keeps
-/// a source that always has more objects from blocking other pulls.
+/// Maximum duration of a repair pull (a fetch of missing data from another replica). After this time the pull is
+/// restarted, and the objects already merged are kept. Without the limit, a replica that always has more objects to
+/// send would block other pulls.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(600);
 /// The pause before a failed repair pull (a fetch of missing data from another replica) is retried.
 pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The pause before retrying a repair pull that failed because the disk was full.
 pub const FULL_DISK_PAUSE: Duration = Duration::from_secs(2);
-/// Maximum time for which new repair pulls avoid a source replica that has not answered.
+/// Maximum time for which repair avoids fetching from a replica that has failed to answer.
 pub const SILENT_SOURCE_PAUSE_MAX: Duration = Duration::from_secs(4);
-/// The pause before repair pulls again from a replica that did not answer or was itself missing data. More urgent
-/// repairs may run sooner. The pull must be repeated, because tombstones are kept until a pull from every other replica
-/// has found that replica intact.
+/// The pause before repair fetches again from a replica that did not answer or was itself missing data. More urgent
+/// repairs may run sooner. The fetch must be repeated, because tombstones can be purged only after repair has fetched
+/// from every other replica while that replica was intact.
 pub const HEAR_WHOLE_AFTER: Duration = Duration::from_secs(2);
-/// The delay between losing contact with a replica and comparing data with the remaining replicas. It gives the lost
-/// replica's last writes time to arrive.
+/// The delay between losing contact with a node and starting repair from the remaining replicas. The last writes that
+/// the lost node coordinated may have missed this replica. The delay gives those writes time to arrive at the other
+/// replicas.
 pub const COMPARE_AFTER_LOSS: Duration = Duration::from_secs(1);
 /// The default interval between sweeps, the cluster-wide rounds that let tombstones expire. A deleted object is purged
 /// by the third sweep after its deletion.
 pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// The interval between full Merkle tree comparisons of a replica group with another replica. It applies where
-/// incremental repair is not possible, because no position in that replica's log is known.
+/// The interval between full Merkle tree comparisons with another replica. Full comparisons take the place of
+/// incremental repair as long as this shard knows no position in that replica's log to continue from.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
 /// The default rate at which a shard reads and merges data for repair, in bytes per second. This takes about a tenth of
 /// one CPU core.
 pub const REPAIR_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(32 * 1024 * 1024).expect("it is more than 0");
-/// The cost that the repair rate limiter charges for reading an object, in addition to its bytes: the equivalent of a
-/// few microseconds.
+/// The cost, in bytes, that the repair rate limiter charges for reading an object, in addition to the object's size. It
+/// stands for a few microseconds of work.
 pub const READ_COST_BYTES: u64 = 1024;
-/// The cost, in bytes, that the repair rate limiter charges for reading only an object's digest. The length of the key
-/// is added to it. At the default rate, a shard that is not busy lists about 350,000 keys a second. The value is the
-/// size of the object's entry in a scan summary.
+/// The cost, in bytes, that the repair rate limiter charges for reading only an object's digest, in addition to the
+/// key's length. The cost equals the size of the object's entry in a scan summary. At the default repair rate, it lets
+/// a shard that is not busy list about 350,000 keys a second.
 pub const LIST_COST_BYTES: u64 = 64;
-/// The cost that the repair rate limiter charges for merging an object, in addition to its bytes: lookup, log and
-/// memtable take 25 microseconds.
+/// The cost, in bytes, that the repair rate limiter charges for merging an object, in addition to the object's size. It
+/// stands for the 25 microseconds that the lookup, the log append and the memtable insert take.
 pub const MERGE_COST_BYTES: u64 = 8 * 1024;
-/// The cost that the repair rate limiter charges for removing a key of a dropped keyspace: log, memtable and checkpoint
-/// take a few microseconds, without a lookup.
+/// The cost, in bytes, that the repair rate limiter charges for removing a key of a dropped keyspace. It stands for a
+/// few microseconds of work in log, memtable and checkpoint. A removal needs no lookup.
 pub const REMOVE_COST_BYTES: u64 = 1024;
-/// The cost that the repair rate limiter charges for ingesting an object without a merge, in addition to its bytes.
+/// The cost, in bytes, that the repair rate limiter charges for storing a bulk-copied object without a merge, in
+/// addition to the object's size.
 pub const INGEST_COST_BYTES: u64 = 1024;
-/// The longest stretch of repair work without a pause. Client requests wait meanwhile.
+/// The burst size of the repair rate limiter: repair must pause once it is this far ahead of its allowed rate. The
+/// burst is short, because client requests wait while repair works.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);
 /// The CPU load of a shard, in percent, above which repair slows down, because client requests start to queue.
 pub const BUSY_PERCENT: u8 = 80;
 /// Limits how far repair slows down under load: it never drops below its configured rate divided by this number. This
 /// ensures that a lost disk is eventually refilled.
 pub const PACE_LEAST_SHARE: u64 = 4;
-/// The number of load measurements over which throttled repair ramps back up to its full rate. Together they take a few
-/// seconds.
+/// Sets how quickly repair speeds up again after it was slowed down under load. Each measurement that finds the shard
+/// not busy adds the full rate divided by this number. Returning to the full rate takes a few seconds.
 pub const PACE_STEPS: u64 = 32;
-/// Limits the hints for one replica group to a fraction of the space for all hints: one part in this many. This keeps
-/// one failed replica from using up all the space.
+/// The hints for one replica group (the keys with the same virtual node and replication factor) may use at most the
+/// total hint space divided by this number. This keeps one failed replica from using up all the space.
 pub const HINT_VNODE_PART: u64 = 16;
 /// The default limit for all hints of a shard, in bytes.
 pub const HINT_BYTES_SHARD_MAX: u64 = 1024 * 1024 * 1024;
@@ -428,23 +447,23 @@ pub const PHI_DEVIATION_MIN: Duration = Duration::from_millis(150);
 /// A link that receives no data for this long is closed, regardless of the failure detector's phi. This equals six
 /// missed heartbeats.
 pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// If more than this time passes between two checks of a shard's links, the shard itself has stalled. It then does not
-/// suspect peers because of their silence.
+/// The longest normal gap between two periodic checks of a shard's links. A longer gap means that the shard itself has
+/// stalled. The shard then does not suspect peers for having been silent.
 pub const LINK_LOOK_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Unused links between shards without common vnodes are closed after this time. Gossip opens such a link in every
 /// round, and each link costs heartbeats.
 pub const LINK_IDLE_AFTER: Duration = Duration::from_secs(10);
-/// The delay before a peer is told that a one-way message to it was lost. The peer reacts by comparing its data for
-/// repair. Without the delay, that would add load while the send queue is still full.
+/// The delay before a peer is told that a one-way message to it was lost. The peer reacts by starting repair. Without
+/// the delay, the repair traffic would arrive while the send queue is still full.
 pub const LINK_NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before an unreachable shard is dialled again. It doubles up to [`LINK_PAUSE_MAX`].
 pub const LINK_PAUSE_MIN: Duration = Duration::from_millis(50);
 pub const LINK_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The number of consecutive failed dials after which a shard is considered to be in a long outage. That many dials
-/// take about seven seconds, or less if several addresses are being tried for its node.
+/// take about seven seconds. They take less time if several addresses are being tried for the shard's node.
 pub const LINK_FAILURES_LONG: u32 = 10;
-/// The initial time for which an address is skipped after the wrong node has answered there. It doubles with each
-/// attempt, because the node at that address logs every attempt.
+/// The initial time for which an address is not dialled after the wrong node has answered there. The time doubles with
+/// each such answer, because the wrong node logs every connection attempt.
 pub const ADDRESS_REST_MIN: Duration = Duration::from_secs(10);
 pub const ADDRESS_REST_MAX: Duration = Duration::from_secs(600);
 /// When two shards need a link, the one with the higher ID waits this long before it dials. The delay covers a few
@@ -477,7 +496,8 @@ pub const GOSSIP_URGENT_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of members that must report a shard as unreachable before it is suspected, if the cluster has that many.
 pub const GOSSIP_ACCUSERS_MIN: usize = 2;
 
-/// The number of keepers (members that vote on topology changes), if there are enough racks. Two of them may fail.
+/// The number of members that vote on topology changes (the keepers), if there are enough racks. A majority remains if
+/// two of them fail.
 pub const MEMBERS_KEEPING_MAX: usize = 5;
 /// The time after which a topology proposal is sent again to the keepers (voting members) that have not answered.
 pub const AGREE_AGAIN_AFTER: Duration = Duration::from_millis(300);
@@ -496,7 +516,7 @@ pub const AGREE_ANSWERS_MAX: usize = 32;
 
 /// The time after which a client may retry after `Busy`: a few group commits.
 pub const BUSY_RETRY_AFTER: Duration = Duration::from_millis(20);
-/// A peer's clock is compared with ours only if a message has arrived from it within this time.
+/// This node compares its clock with a peer's only if a message from that peer has arrived within this time.
 pub const CLOCK_HEARD_WITHIN: Duration = Duration::from_secs(10);
 /// The time window for estimating a peer's clock offset, which is taken from the window's least delayed message. The
 /// window is long enough to contain a message that was not queued.
@@ -519,15 +539,15 @@ pub const TEXT_BYTES_MAX: usize = 255;
 /// their link with data traffic.
 pub const CALL_BODY_BYTES_MAX: usize = 256 * 1024;
 pub const NODES_MAX: usize = 4096;
-/// After a topology recovery, the epoch jumps to a multiple of this number. A recovery happens when most of the members
-/// that vote on topology changes are lost, and the remaining members decide in their place.
+/// A topology recovery raises the epoch to the next multiple of this number. A recovery is needed when a majority of
+/// the members that vote on topology changes is lost. The remaining members then decide in their place.
 pub const RECOVERY_EPOCHS: u64 = 1 << 48;
-/// After a readmission, the topology epoch jumps to a multiple of this number. A readmission restores the votes of
-/// members that run on copied data directories.
+/// A readmission raises the topology epoch to the next multiple of this number. A readmission is the topology change
+/// that lets members vote again after they were started on copies of their data directories.
 ///
-/// The jump is far larger than the number of ordinary topology changes that can happen in the meantime. It is far
-/// smaller than [`RECOVERY_EPOCHS`], so that copies of directories that a recovery has abandoned cannot reach a later
-/// epoch by readmitting each other.
+/// The jump is far larger than the number of ordinary topology changes that can have happened since the copies were
+/// made. The jump is also far smaller than [`RECOVERY_EPOCHS`]. So members that a topology recovery has abandoned
+/// cannot overtake the recovered cluster's epoch by starting from copies and readmitting each other.
 pub const READMISSION_EPOCHS: u64 = 1 << 24;
 /// The largest valid topology epoch; messages with a later one are ignored. No cluster reaches it. Above it, a recovery
 /// could not jump to the next multiple of [`RECOVERY_EPOCHS`] without overflow.

@@ -12,8 +12,8 @@ const MILLI_NANOS: u64 = 1_000_000;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Instant(pub u64);
 
-/// The time of an event on two clocks. The monotonic `instant` is used for timeouts and deadlines, and the `wall` clock
-/// only for the timestamps of versions.
+/// The time of an event on two clocks. The monotonic `instant` is used for timeouts and deadlines. The `wall` clock is
+/// used for the timestamps of versions and for expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     pub instant: Instant,

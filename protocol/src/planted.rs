@@ -22,7 +22,8 @@ pub enum Planted {
     MergeNotCommutative,
     /// Planted bug: the hybrid clock truncates the wall clock to whole milliseconds.
     CoarseClock,
-    /// Planted bug: a late answer to a finished operation is delivered to a newer operation that reuses its slot.
+    /// Planted bug: a late answer to a finished operation is delivered to a newer operation that has the same index in
+    /// the table of operations.
     StaleTicketAnswered,
     /// Planted bug: a request's timeout starts when it arrives, however long it was delayed in the network.
     DeadlineIgnored,
@@ -41,14 +42,15 @@ pub enum Planted {
     FilledBeforeStored,
     /// Planted bug: during a ring change, a request needs a quorum only in the current ring, not also in the next one.
     NextRingIgnored,
-    /// Planted bug: a new replica counts as complete although the replica that it copied from lacked data.
+    /// Planted bug: a new replica counts as having all its data, although it has copied them from a replica that was
+    /// itself missing data.
     WoundedSourceCounts,
-    /// Planted bug: the next ring takes over before its new replicas have received their data.
+    /// Planted bug: a ring change switches to the new ring before the new replicas have received their data.
     RingReplacedEarly,
     /// Planted bug: a keeper (a member that votes on topology changes) accepts a ballot that it has promised to refuse.
     KeeperForgetsItsPromise,
-    /// Planted bug: a member has agreed to recover the topology without the lost voting members, but still takes part
-    /// in votes with them.
+    /// Planted bug: a member breaks its promise in a topology recovery. It has agreed to continue without the voting
+    /// members that were declared lost, but it still votes with them on topology changes.
     LostKeepersDecide,
     /// Planted bug: the proposer of a topology change ignores proposals that were accepted earlier.
     ProposerIgnoresOthers,
@@ -66,8 +68,8 @@ pub enum Planted {
     /// Planted bug: a replica that has lost objects keeps its record of how far it had synchronized with other
     /// replicas. Repair then fetches only newer objects, and misses the lost ones.
     CursorOutlivesWound,
-    /// Planted bug: a replica offers incremental repair from a position in its log, although it has since received
-    /// objects in bulk. Those objects bypassed the log, so the repair misses them.
+    /// Planted bug: a replica lets others repair incrementally from a position in its log, although it has since
+    /// received a bulk copy. Bulk-copied objects bypass the log, so the incremental repair misses them.
     CursorOutlivesFill,
     /// Planted bug: a register's coordinator keeps its cached record after using it to skip the prepare phase. It can
     /// then skip that phase again with the same, outdated ballot.
@@ -79,10 +81,11 @@ pub enum Planted {
     /// Planted bug: a retried register change whose outcome is forgotten is applied as if it were new, although it may
     /// already have taken effect.
     ForgottenIsNew,
-    /// Planted bug: an edit of a register is applied again under the next ballot, although the previous ballot has
-    /// applied it.
+    /// Planted bug: a read-modify-write edit of a register is applied again in the next Paxos attempt, although the
+    /// previous attempt has already applied it.
     EditMadeTwice,
-    /// Planted bug: in a batch of register changes, only the first reply waits for a majority to accept the record.
+    /// Planted bug: when several register changes share a Paxos attempt, all but the first are answered before a
+    /// majority has accepted them.
     ToldBeforeMajority,
     /// Planted bug: the commands of a Redis connection on one key are sent without waiting for each other, so they can
     /// be reordered.
@@ -120,8 +123,8 @@ pub enum Planted {
     GoneAtFirstSweep,
     /// Planted bug: deleted objects are purged while a member still holds hints.
     HintsHoldUpNoSweep,
-    /// Planted bug: after a data loss has brought back deleted objects on a replica, repair keeps them, although the
-    /// other replicas have purged them.
+    /// Planted bug: a data loss makes deleted objects reappear on a replica, and repair keeps these objects although
+    /// the other replicas have purged them.
     DoubtIgnored,
     /// Planted bug: a node without any credentials can join the cluster.
     StrangerAdmitted,
@@ -156,7 +159,8 @@ pub enum Planted {
     /// Planted bug: after a store scan, a change feed resumes from the time at which the scan ended instead of the time
     /// at which it began. It can then miss writes made during the scan.
     WatermarkAtScanEnd,
-    /// Planted bug: a feed's cursor advances before the keys in the notifications have been read.
+    /// Planted bug: a change feed's client advances its cursor past change notifications before it has read the changed
+    /// keys.
     CursorBeforeEvents,
     /// Planted bug: a feed's cursor omits the separate resume times of members that lag behind.
     CursorForgetsAbsent,
@@ -184,8 +188,8 @@ mod switch {
         ACTIVE.get() == Some(bug)
     }
 
-    /// True if a bug is planted on the current thread. An assertion that a planted bug can trip is skipped then,
-    /// because a panic would end the run before a checker has found the bug.
+    /// True if a bug is planted on the current thread. Assertions that a planted bug can trip use this to disable
+    /// themselves. Otherwise their panic would end the simulation before a checker has found the bug.
     pub fn is_any_planted() -> bool {
         ACTIVE.get().is_some()
     }

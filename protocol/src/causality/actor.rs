@@ -3,8 +3,8 @@
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 use crate::node::NodeId;
 
-/// The generation number of a node as a writer. It is renewed whenever the node may have forgotten dots (write IDs)
-/// that it has created. The new number is made durable before the node serves requests.
+/// The generation number in a node's writer ID. A node takes a new number whenever it may have forgotten some of the
+/// dots (write IDs) that it has created. The node makes the new number durable before it serves requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Incarnation(pub u32);
 

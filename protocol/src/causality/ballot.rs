@@ -10,7 +10,8 @@ use crate::encoding::fields;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Ballot {
     pub epoch: u64,
-    /// The coordinator of the attempt, and the clock time that serves as round number.
+    /// The unique part of the ballot: the writer ID of the coordinator, and a timestamp that serves as the Paxos round
+    /// number.
     pub dot: Dot,
 }
 
@@ -25,11 +26,12 @@ impl Ballot {
         self
     }
 
-    /// Returns the version to report for a value that was written under this ballot and then overwritten in the same
-    /// Paxos attempt. No register ever stores this version.
+    /// Returns a substitute version for a value that was overwritten within its own Paxos attempt. All writes of an
+    /// attempt share this ballot, but two different values must not be reported with the same version. No register ever
+    /// stores the substitute.
     ///
-    /// The result is this ballot with its actor ID lowered by one. It still sorts after all versions from before the
-    /// attempt, because no other actor of the same node has used that timestamp.
+    /// The substitute is this ballot with its actor ID lowered by one. It still sorts after all versions from before
+    /// the attempt, because no other actor of the same node has used the ballot's timestamp.
     #[must_use]
     pub(crate) fn replaced(mut self) -> Ballot {
         self.dot.actor = ActorId::from_u64(self.dot.actor.to_u64().saturating_sub(1));

@@ -3,8 +3,8 @@
 use super::{ActorId, Hlc};
 use crate::encoding::fields;
 
-/// The unique ID of one write to a key: its time and its actor. The clock of an actor only moves forward, so each dot
-/// is unique. Because it contains a time, dots also order concurrent versions for last-write-wins.
+/// The unique ID of one write to a key: a timestamp and an actor (the writer's ID). No two dots are equal, because an
+/// actor's clock only moves forward. Last-write-wins orders concurrent versions by their dots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Dot {
     /// The time of the write. It is the first field, so that dots are ordered by time, then by actor.

@@ -86,8 +86,8 @@ pub struct HybridClock {
     /// The latest timestamp that this clock has issued or observed.
     last: Hlc,
     bound: Hlc,
-    /// Extra time added to each new upper bound of the clock. It allows for a slow disk, which takes long to persist
-    /// the bound.
+    /// Extra time by which each new upper bound of the clock is set further ahead. On a slow disk, it keeps the bound
+    /// from being outdated by the time it is durable.
     lead: Duration,
 }
 
@@ -134,8 +134,9 @@ impl HybridClock {
         self.last = self.last.max(seen);
     }
 
-    /// Returns a higher upper bound for the clock, which the caller must persist. A new bound is due when the clock is
-    /// within half of [`HLC_BOUND_AHEAD`] of the current one. After a `BoundReached` error the result is always `Some`.
+    /// Returns a higher upper bound for the clock if one is due. The caller must persist it. A new bound becomes due
+    /// when the clock comes close to the current bound: within half of [`HLC_BOUND_AHEAD`], plus the extra time allowed
+    /// for a slow disk. After a `BoundReached` error the result is always `Some`.
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
         // Cap the new bound at the tolerated clock skew, as `tick` does, so that a node that restarts at its bound can
@@ -148,8 +149,8 @@ impl HybridClock {
         (is_low && is_worth_it && self.bound < wanted).then_some(wanted)
     }
 
-    /// Sets the extra time that is added to future clock bounds. Ticks stay within [`CLOCK_SKEW_MAX`] of the wall
-    /// clock.
+    /// Sets the extra time by which future upper bounds of the clock are set further ahead, to allow for a slow disk.
+    /// The timestamps that the clock issues still stay within [`CLOCK_SKEW_MAX`] of the wall clock.
     pub fn set_lead(&mut self, lead: Duration) {
         self.lead = lead;
     }

@@ -35,7 +35,8 @@ use crate::view::ClusterView;
 pub struct KnownAddresses {
     /// This node's own peer address, which the search for other members skips.
     pub own: Option<Arc<str>>,
-    /// The seed addresses from the setting `join`. They are tried when a member does not answer at its agreed address.
+    /// The seed addresses from the setting `join`. They are tried when a member does not answer at the address that the
+    /// topology records for it.
     pub named: Arc<[Arc<str>]>,
 }
 
@@ -46,8 +47,8 @@ pub(super) struct Addresses {
     members: BTreeMap<NodeId, Search>,
 }
 
-/// The progress of the search for a member's address: the number of failed dials that have moved the search on to
-/// another address.
+/// A counter that increases each time the search for a member's address moves on after a failed dial. Each dial
+/// remembers the value at its start, so that overlapping dials advance the search only once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct SearchStep(u32);
 
@@ -55,13 +56,14 @@ pub(super) struct SearchStep(u32);
 #[derive(Debug)]
 struct Search {
     agreed: Arc<str>,
-    /// The address at which the member last answered, unless a dial to it has failed since.
+    /// An address to retry. It takes priority over all others until a failure at it is recorded or the search ends.
     found: Option<Arc<str>>,
     /// An address that is dialled once more before any other.
     repeated: Option<Arc<str>>,
     /// The 1-based position of the next seed address to try. 0 means that the search has not started.
     next: usize,
-    /// True if the next dial goes to the member's agreed address, before the next seed address is tried.
+    /// True if the next dial goes to the address that the topology records for the member. Such dials alternate with
+    /// dials to the seed addresses.
     is_agreed_due: bool,
     step: SearchStep,
     /// The seed addresses at which the wrong node answered, keyed by their position in the seed list. Each value holds
@@ -88,8 +90,8 @@ impl Addresses {
         Addresses { known, members: BTreeMap::new() }
     }
 
-    /// Updates the members' agreed addresses from `view`. If a member's address has changed, the next dial goes to the
-    /// new one.
+    /// Copies each member's address from the topology in `view`. If a member's address has changed, the next dial goes
+    /// to the new one.
     pub(super) fn adopt(&mut self, view: &ClusterView) {
         self.members.retain(|node, _| view.ring.node(*node).is_some());
         for node in view.ring.nodes().iter().filter(|node| node.id != view.me) {
@@ -100,8 +102,9 @@ impl Addresses {
         }
     }
 
-    /// Returns the next address to dial for `node`, and whether a search for the node's address is in progress. An
-    /// address is skipped if another member has answered there and is still connected, according to `is_linked`.
+    /// Returns the next address to dial for `node`, and whether a search for the node's address is in progress. The
+    /// search skips a seed address that belongs to another connected member. `is_linked` tells whether a member is
+    /// connected.
     pub(super) fn choose(&self, node: NodeId, is_linked: impl Fn(NodeId) -> bool, now: Instant) -> (Arc<str>, bool) {
         let Some(search) = self.members.get(&node) else { return ("".into(), false) };
         if let Some(repeated) = &search.repeated {
@@ -127,7 +130,8 @@ impl Addresses {
         }
     }
 
-    /// Returns the current step of the address search for `node`, to be remembered by a dial that starts now.
+    /// Returns the step counter of the search for the address of `node`. A dial stores the value when it starts. If the
+    /// dial fails, it advances the search only if the counter is still the same.
     pub(super) fn step(&self, node: NodeId) -> SearchStep {
         self.members.get(&node).map(|search| search.step).unwrap_or_default()
     }
@@ -155,10 +159,11 @@ impl Addresses {
         }
     }
 
-    /// Records a failed dial to `node` at `address`. `is_refused` means that a different node answered.
+    /// Records a failed dial to `node` at `address`. `is_refused` means that some node answered there, but refused the
+    /// link.
     ///
-    /// Returns true if `node` has probably moved to the address recorded in the topology. That is assumed if the node
-    /// used to answer at `address`, and the topology has a different one.
+    /// Returns true if `node` has probably moved to the address recorded in the topology. A move is assumed if the node
+    /// used to answer at `address`, and the topology has a different address.
     pub(super) fn failed(
         &mut self,
         node: NodeId,

@@ -11,10 +11,10 @@ use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ring::{Copies, ReplicaGroup, VNode, shard_of};
 use crate::view::ClusterView;
 
-/// Returns the counterparts of the local shard `own`: the shards of other nodes that own the same slices of the ring.
-/// `shards` is this node's shard count.
+/// Returns the counterparts of the local shard `own`: the shards of other nodes that are responsible for some of the
+/// same virtual nodes. `shards` is this node's shard count.
 ///
-/// A counterpart maps to true if it and `own` hold replicas of at least one common virtual node.
+/// The map's value is true if both `own` and the counterpart store a replica of one such virtual node.
 pub(super) fn counterparts(
     view: &ClusterView,
     own: ShardIndex,

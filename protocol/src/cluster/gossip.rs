@@ -32,7 +32,7 @@ mod tests;
 
 pub use suspects::{MemberView, Standing};
 
-/// Messages to be sent, each with its receiver.
+/// Gossip messages to send, each with the node that is to receive it.
 pub type Letters = Vec<(NodeId, GossipMessage)>;
 
 /// The gossip state of this node: the latest known status report of every member, including its own.
@@ -60,7 +60,7 @@ struct Member {
     heard: Option<Heard>,
 }
 
-/// The latest report of a member.
+/// The latest status report that gossip has delivered for a member.
 #[derive(Clone, Debug)]
 struct Heard {
     /// The time of the report, by this node's clock.
@@ -103,7 +103,8 @@ impl Gossip {
         self.epoch = view.epoch;
     }
 
-    /// Records the `state` of this node, and appends the gossip messages that are due. Call it a few times a second.
+    /// Updates this node's own status report to `state`, and appends the gossip messages that are due to `letters`.
+    /// Call it a few times a second.
     pub fn look(&mut self, state: NodeState, now: Instant, letters: &mut Letters) {
         self.say(state, now);
         if self.next_urgent <= now && !self.urgent.is_empty() {
@@ -213,8 +214,8 @@ impl Gossip {
         }
     }
 
-    /// True if the new `state` of the member at index `place` must be gossiped at once. A member's first report is
-    /// never urgent.
+    /// True if the new `state` of the member at index `place` must be gossiped at once, instead of in the next regular
+    /// round. A member's first status report is never urgent.
     fn is_urgent(&self, place: usize, state: &NodeState, now: Instant) -> bool {
         let Some(Heard { state: before, .. }) = &self.members[place].heard else { return false };
         // A new epoch is urgent only in the first report that mentions it.

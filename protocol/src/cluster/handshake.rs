@@ -8,7 +8,7 @@ use crate::node::PeerShard;
 use crate::view::ClusterView;
 use crate::wire::{PeerGreeting, PeerHello, PeerReject, PeerVersion, RejectReason};
 
-/// Builds the handshake message to `target`, which identifies this node and its `cluster`.
+/// Builds the handshake message that this node sends to `target`. The message identifies this node and its `cluster`.
 pub fn hello(greeting: PeerGreeting, target: PeerShard, view: &ClusterView, cluster: &str) -> PeerHello {
     let me = view.ring.node(view.me);
     PeerHello {

@@ -79,7 +79,7 @@ pub enum LinkAction {
     },
 }
 
-/// The greeting of a peer on a new link, and the protocol version that the link uses.
+/// The result of a handshake on a new link: the peer's greeting, and the negotiated protocol version.
 pub type Caller = (PeerGreeting, PeerVersion);
 
 /// A summary of one batch of messages received on a link.
@@ -236,8 +236,8 @@ impl Links {
         }
     }
 
-    /// Records the loss of `message` if it is a notice (a one-way message). A lost request is retried when its answer
-    /// is missing, but a notice has no answer.
+    /// If the lost `message` is a one-way message, schedules a warning to `peer` that it has missed messages. Lost
+    /// requests need no warning, because their sender notices the missing answer.
     fn note_loss(&mut self, peer: PeerShard, message: &PeerMessage, now: Instant) {
         if is_notice(message)
             && let Some(route) = self.routes.get_mut(&peer)
@@ -260,8 +260,8 @@ impl Links {
         self.open.get(link).map_or(PeerVersion::LOWEST, |link| link.version)
     }
 
-    /// True if `node` has refused a connection without TLS; the next dial then uses TLS. If the node refuses that dial
-    /// too, the cause may not be TLS, so this becomes false again.
+    /// True if `node` has refused a connection without TLS, so that the next dial uses TLS. If the node refuses the TLS
+    /// connection too, the result becomes false again, because the refusals may have another cause.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }
@@ -303,10 +303,10 @@ impl Links {
     }
 }
 
-/// Builds the action that tells a previously unreachable peer that it may have missed messages.
+/// Builds the action that warns a peer that it may have missed messages while it was unreachable.
 ///
-/// The peer may not have noticed the outage itself. If it was only stalled, or only one direction was cut, the old link
-/// seemed to it to be open the whole time.
+/// The peer may not have noticed the outage itself. If the peer only stalled, or only one direction was cut, then from
+/// its side the link was open the whole time.
 fn missed(link: Ticket, epoch: u64) -> LinkAction {
     LinkAction::Say { link, epoch, message: PeerMessage::Missed }
 }

@@ -1,7 +1,8 @@
 //! Limits the number of pending connections: those that have not finished their handshake.
 //!
-//! Within the rate limit, a new connection is always admitted. If there are already too many, it evicts the oldest
-//! connection of the source address that has the most. So a flood from one address evicts only its own connections.
+//! Within the rate limit, a new connection is always admitted. If too many connections are pending, one is evicted: the
+//! oldest from the source address with the most pending connections. So a flood from one address evicts only
+//! connections from that address.
 //!
 //! This module is pure: the caller closes connections, and reports when one has identified itself or is gone.
 

@@ -13,8 +13,9 @@ use crate::now::{Instant, Now};
 #[derive(Debug)]
 struct PeerClock {
     node: NodeId,
-    /// The peer's clock minus this node's, in milliseconds: the maximum seen in the current time window.
-    /// `offset_millis_before` holds the maximum of the previous window.
+    /// The offset of the peer's clock from this node's, in milliseconds; positive if the peer is ahead. It is the
+    /// largest offset measured in the current time window. `offset_millis_before` holds the same for the previous
+    /// window.
     offset_millis: i64,
     offset_millis_before: i64,
     window_start: Instant,
@@ -64,7 +65,7 @@ impl ClockSkew {
         }
     }
 
-    /// Removes nodes that are not members, which bounds the table by the number of members.
+    /// Forgets the clock offsets of nodes that are not members, so that there is at most one entry per member.
     pub(crate) fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.peers.retain(|peer| is_member(peer.node));
     }

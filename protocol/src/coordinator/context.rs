@@ -51,21 +51,23 @@ pub(crate) struct CoreState {
     pub(crate) hedging: Hedging,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
-    /// The operations that are loading a key from the store while writes to that key wait, indexed by the key's token.
-    /// If two keys have the same token, their writes share a queue, which is harmless.
+    /// The loads from the store that writes are waiting for. Maps a key's token to the ID of the operation that is
+    /// loading the key. If two keys have the same token, their writes share a queue, which is harmless.
     pub(crate) loading: BTreeMap<Token, Ticket>,
     pub(crate) repair: RepairState,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
-    /// The answers that this shard, as a replica, gives to key listings that it coordinates itself. They are queued
-    /// until the end of the current event.
+    /// Answers that this shard sends to itself when it is both the coordinator of a key listing and one of the
+    /// replicas. They are queued until the end of the current event.
     pub(crate) key_answers: Vec<(Ticket, KeyAnswer)>,
-    /// Replies to the gets that a key listing uses to check keys on which replicas disagree. Each has the index of its
-    /// key in the listing. They are queued until the end of the current event.
+    /// Replies to gets that key listings have started, queued until the end of the current event. A listing starts a
+    /// get for each key on which the replicas disagree. Each entry holds the listing's ID, the key's index in the
+    /// listing, and the reply.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) watches: Watches,
     pub(crate) feeds: Feeds,
-    /// Steps of write-backs (which copy a read's result to a majority), queued until the end of the current event.
+    /// Pending steps of write-backs, queued until the end of the current event. A write-back copies the result of a
+    /// read to a majority of the replicas.
     pub(crate) write_backs: Vec<WriteBackStep>,
     pub(crate) hot_keys: HotKeys,
     pub(crate) stats: Stats,
@@ -80,7 +82,8 @@ impl CoreState {
         shard_of(self.view.ring.vnode(key.token()), self.shards) == self.index
     }
 
-    /// The keyspace and the replica group of a key, if the keyspace exists.
+    /// Returns the keyspace of `key` and its replica group: the keys with the same virtual node and replication factor.
+    /// Returns `None` if the keyspace does not exist.
     pub(crate) fn place(&self, key: KeyRef<'_>) -> Option<(&Keyspace, ReplicaGroup)> {
         let (keyspace, copies) = self.view.place(key.keyspace())?;
         Some((keyspace, ReplicaGroup { vnode: self.view.ring.vnode(key.token()), copies }))
@@ -174,8 +177,8 @@ impl Context<'_> {
         }
     }
 
-    /// Logs a new upper bound for the hybrid clock while the disk is slow, even if there are no writes. A later write
-    /// then need not wait for the bound to be synced.
+    /// If the disk is slow, logs the next upper bound of the hybrid clock in advance, even if there are no writes. A
+    /// later write then need not wait for the bound to be synced.
     pub(crate) fn renew_bound_on_slow_disk(&mut self) {
         let state = &self.state;
         if state.clock.wants_renewal() && !state.is_stopping && state.durability.check_append(false).is_ok() {
@@ -277,8 +280,8 @@ impl CoreState {
         if self.clock_skew.is_ours_off(now) { Err(Refusal::ClockSkew) } else { Ok(()) }
     }
 
-    /// True if this shard reaches too few replicas for a quorum in one of its virtual nodes. A replica whose clock is too far
-    /// from this node's does not count.
+    /// True if one of this shard's virtual nodes has too few reachable replicas for a quorum. A replica counts as
+    /// unreachable if its clock is too far from this node's.
     fn lacks_quorum(&self, now: Now) -> bool {
         let (view, far) = (&self.view, self.clock_skew.far_peers(now));
         let reaches_all = view.ring.nodes().iter().all(|node| node.id == view.me || self.reach.is_whole(node.id));

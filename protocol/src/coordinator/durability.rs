@@ -57,8 +57,9 @@ impl Durability {
         lsn <= self.durable || is_planted(Planted::AckBeforeDurable)
     }
 
-    /// Queues `waiter` until log record `lsn` is durable. The queue is sorted by record number. Writes arrive in that
-    /// order, so they go to the end. Only a read of a record that is not durable yet has to be inserted in the middle.
+    /// Queues `waiter` until log record `lsn` is durable. The queue is sorted by log sequence number. A write waits for
+    /// the newest record, so it goes to the end. A read may wait for an older record, and is then inserted in the
+    /// middle.
     pub(crate) fn park(&mut self, lsn: Lsn, waiter: Waiter) {
         match self.parked.back() {
             Some((last, _)) if lsn < *last => {

@@ -150,7 +150,8 @@ impl Forward {
         Progress::Settled
     }
 
-    /// Sends the request to the next reachable node.
+    /// Forwards the write to the next reachable node that can coordinate it. The result tells whether that is a peer or
+    /// this node itself, or whether no node is left.
     fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
         for place in 0..self.plan.nodes(&cx.state.view).len() {
             if self.tried.has(place) || !self.plan.may_coordinate(place, cx) {

@@ -53,7 +53,8 @@ pub(crate) struct Get {
     asked_whole: ReplicaSet,
     /// The replicas that have sent their full object, or have answered that they lack the key.
     whole: ReplicaSet,
-    /// The digest that all answers so far share. The inner `None` means that the key is absent.
+    /// The digest on which all answers so far agree. `None` means that there is no answer yet, and `Some(None)` that
+    /// the key is absent.
     agreed: Option<Option<u64>>,
     /// True once the replicas' answers differ. From then on only full objects count towards the quorum.
     is_merging: bool,
@@ -68,13 +69,14 @@ pub(crate) struct Get {
     /// When the get stopped waiting for the local disk; `None` while it is still waiting.
     own_at: Option<Instant>,
     has_hedged: bool,
-    /// The replicas that had not answered when the get was found slow and asked further replicas (a hedged read).
+    /// The replicas that had not answered yet when the get hedged, that is, asked further replicas because it was slow.
     silent: ReplicaSet,
     /// The refusal reason of the replica that failed most recently.
     refusal: Refusal,
 }
 
-/// Starts a planned get, or attaches it to a get in progress that can share its answer.
+/// Starts a get whose replicas, quorum and deadline are already selected. If a get of the same key is in progress and
+/// can share its answer, the new get joins that one instead.
 pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations: &mut InFlight, cx: &mut Context<'_>) {
     if !plan.is_possible(cx) {
         return cx.refuse(requester, Refusal::NotEnoughReplicas);

@@ -1,9 +1,10 @@
 //! Hedged reads: decides when a slow get asks further replicas, and how many gets may do so.
 //!
 //! A hedge helps if one answer takes longer than nearly all others. If the whole cluster is slow, hedges only add load.
-//! So hedges have a budget: every twenty gets earn one hedge, and at most ten can be saved up. A hedge costs nothing if
-//! the get completes while a replica asked earlier has still not answered. That lets all gets bypass a single slow
-//! replica.
+//! So hedges have a budget: every twenty gets earn one hedge, and at most ten can be saved up.
+//!
+//! A hedge is refunded if it proves useful: the get completes before one of the replicas asked first has answered. The
+//! refunds let all gets bypass a single slow replica.
 
 use core::time::Duration;
 

@@ -1,11 +1,11 @@
 //! The table of all operations in progress in one shard, indexed by ticket (operation ID), with their wake-up times.
 //!
 //! The wake-up times are in a separate array, which is scanned linearly (eight bytes per entry, at most once a
-//! millisecond and usually every few seconds). That is cheaper than keeping them sorted, because nearly all operations
-//! end long before their wake-up time.
+//! millisecond and usually every few seconds). Scanning is cheaper than keeping the times sorted, because nearly all
+//! operations end long before their wake-up time.
 //!
-//! A second array tracks the bytes that each write holds in memory. They are released as soon as the requester is
-//! answered.
+//! A second array tracks the bytes that each write holds in memory. These bytes stop counting as soon as the requester
+//! is answered.
 
 use super::context::Context;
 use super::forward::Forward;
@@ -41,9 +41,9 @@ pub(crate) enum Operation {
     /// A put or delete that this shard has forwarded to another node to coordinate.
     Forward(Forward),
     ServeFetch(ServeFetch),
-    /// Merges a peer's version into the store.
+    /// An operation that merges an object from a peer into the local store.
     Merge(Merge),
-    /// Loads a key from the store for the writes that are waiting for it.
+    /// A load of a key from the store, for which writes to that key are waiting.
     KeyLoad(KeyLoad),
     /// An anti-entropy pull, which fetches the objects that this replica lacks from another replica.
     Pull(Box<Pull>),
@@ -53,9 +53,9 @@ pub(crate) enum Operation {
     ReadRepair(ReadRepair),
     /// An operator's query for each replica's copy of a key.
     KeyInspection(KeyInspection),
-    /// Lists keys for a client.
+    /// A key listing that this shard coordinates for a client.
     KeyList(Box<KeyList>),
-    /// Lists this shard's keys for the coordinator of a key listing.
+    /// A scan of this shard's keys, requested by the coordinator of a key listing.
     KeyScan(Box<KeyScan>),
     /// A client's request for a register, or a Paxos round that repair has started.
     Register(Box<Register>),
@@ -63,16 +63,16 @@ pub(crate) enum Operation {
     Outstanding(Box<Outstanding>),
     /// A Paxos request that this shard serves as an acceptor of a register.
     Voting(Voting),
-    /// Writes the result of a watch's quorum read back to a majority of the replicas.
+    /// A write-back, which copies the result of a watch's quorum read to a majority of the replicas.
     WriteBack(Box<WriteBack>),
-    /// Loads a watched key from the store. The ticket is the ID of the client's long-poll request (`CHANGES`) that
-    /// needs the key.
+    /// A load of a watched key from the store. Holds the ID of the client's long-poll request (`CHANGES`) that needs
+    /// the key.
     WatchLoad(Ticket),
-    /// Reads one page of objects from the store for a change feed.
+    /// A scan that reads one page of objects from the store for a change feed.
     FeedScan(Box<FeedScan>),
 }
 
-/// The state of an operation after a step.
+/// What an operation reports after handling an event: whether it is still waiting, has replied, or has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Progress {
@@ -87,8 +87,8 @@ const NEVER: Instant = Instant(u64::MAX);
 /// The granularity of wake times. Rounding them up limits scans for due operations to a thousand a second.
 const WAKE_NANOS: u64 = 1_000_000;
 
-/// One operation's share of the shard's limits on operations in progress: the bytes that it holds, and whether
-/// it has already replied.
+/// The bookkeeping for one operation that enforces the shard's limits on operations in progress: how many bytes the
+/// operation holds, and whether it has already replied.
 #[derive(Clone, Copy, Debug, Default)]
 struct Room {
     write_bytes: u32,
@@ -109,7 +109,7 @@ pub(crate) struct InFlight {
 }
 
 impl Operation {
-    /// The operation's plan, if it coordinates or forwards a request for one key.
+    /// The replicas, quorum and deadline of the operation, if it coordinates or forwards a request for one key.
     pub(crate) fn plan(&self) -> Option<&Plan> {
         match self {
             Operation::Get(get) => Some(&get.plan),
@@ -133,8 +133,8 @@ impl Operation {
         }
     }
 
-    /// Ends the operation with `refusal`, for a cause local to this shard. Does nothing to operations that cannot be
-    /// refused.
+    /// Ends the operation with `refusal` because of a problem on this shard. Only puts, merges, write-backs, fetches
+    /// from peers, Paxos votes and key scans can be refused. Other operations keep waiting.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         match self {
             Operation::Put(put) => put.refuse(refusal, cx),
@@ -234,8 +234,8 @@ impl InFlight {
         Some(operation)
     }
 
-    /// Updates the table after the operation of `ticket` has made a step: keeps it, marks it as replied, or removes it,
-    /// according to `progress`.
+    /// Updates the table after the operation with the ID `ticket` has handled an event. Depending on `progress`, the
+    /// operation is kept, marked as having replied, or removed.
     #[inline]
     pub(crate) fn settle(&mut self, ticket: Ticket, progress: Progress) {
         let ticket = self.named(ticket);
@@ -271,8 +271,8 @@ impl InFlight {
         self.get_mut(ticket).map(|known| core::mem::replace(known, operation))
     }
 
-    /// Returns `ticket` unchanged, except when the simulator has planted the bug `StaleTicketAnswered`. Then it returns
-    /// the ticket of whichever operation now occupies the same slot.
+    /// Returns the operation ID `ticket` unchanged. The exception is a simulation with the planted bug
+    /// `StaleTicketAnswered`: there it returns the ID of whichever operation currently has the same index in the table.
     #[inline]
     fn named(&self, ticket: Ticket) -> Ticket {
         if is_planted(Planted::StaleTicketAnswered) {
@@ -295,8 +295,8 @@ impl InFlight {
         self.earliest = self.earliest.min(rounded);
     }
 
-    /// A time before which no operation needs to be woken. It may stem from an operation that has since ended, which
-    /// only causes a needless wake-up.
+    /// A lower bound for the next time at which an operation must be woken. The bound may be too early if its operation
+    /// has since ended, which only causes a needless wake-up.
     pub(crate) fn earliest_wake(&self) -> Option<Instant> {
         (self.earliest != NEVER).then_some(self.earliest)
     }
@@ -324,7 +324,7 @@ impl InFlight {
         self.operations.ticket_at(index)
     }
 
-    /// The ticket of the operation at `index` if its wake time has come. Clears the wake time.
+    /// Returns the ID of the operation at `index` of the table if its wake-up time has come, and clears that time.
     pub(crate) fn take_due(&mut self, index: usize, now: Instant) -> Option<Ticket> {
         if now < self.wake[index] {
             return None;

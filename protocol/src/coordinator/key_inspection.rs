@@ -111,8 +111,8 @@ impl KeyInspection {
         if self.awaited.is_empty() { self.reply(cx) } else { Progress::Waits }
     }
 
-    /// Resolves digest answers into objects: reuses a received object with the same digest, or else fetches the object
-    /// from one replica that has the digest.
+    /// Fills in the full object for each replica that has answered with only a digest. If an object with that digest
+    /// has already arrived, it is reused. Otherwise the object is requested from one replica that has the digest.
     fn look_behind_digests(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         let vnode = cx.state.view.ring.vnode(self.key.token());
         let mut asked = Vec::new();

@@ -46,8 +46,8 @@ pub(crate) struct KeyList {
     /// The listing's progress on the token ring: all keys before this cursor have been collected in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
-    /// The number of virtual nodes to list in the next round of requests. It grows with each round. It grows faster
-    /// while few keys are found, because most virtual nodes may be empty.
+    /// The number of virtual nodes that the listing covers in its next round of requests. The number grows with each
+    /// round. It grows faster while few keys are found, because most virtual nodes may be empty.
     span: usize,
     round: Round,
     /// Nodes that have not answered in time, or cannot list keys.
@@ -65,7 +65,8 @@ pub(crate) struct KeyList {
 struct Round {
     epoch: u64,
     receipt: Receipt,
-    /// The round's virtual nodes in ascending order, each with the number of replicas that are asked.
+    /// The virtual nodes that this round of the key listing covers, in ascending order. Each comes with the number of
+    /// its replicas that are asked.
     vnodes: Vec<(VNode, u8)>,
     asked: Vec<Asked>,
     /// The position on the token ring at which this round of the key listing ends. The round's keys before it are in
@@ -74,7 +75,8 @@ struct Round {
     /// True if this round of the key listing stopped early, so that its virtual nodes may have more keys.
     is_cut: bool,
     found: Vec<Found>,
-    /// The number of unanswered gets for keys on which the replicas differ.
+    /// The number of gets that this round of the key listing is still waiting for. Each get checks one key on which the
+    /// replicas disagree.
     doubts: usize,
 }
 
@@ -91,7 +93,7 @@ struct Found {
     exists: bool,
 }
 
-/// Starts a planned key listing.
+/// Starts coordinating a key listing whose quorum and deadline are already determined.
 pub(super) fn start(
     requester: Requester,
     (from, prefix, keys_max): (&ObjectKey, Bytes, u16),
@@ -250,8 +252,8 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     ask(list, operations, cx);
 }
 
-/// Handles the loss of the link to `peer`. If the key listing is still waiting for that peer's answer, it sends its
-/// request to another replica.
+/// Handles the loss of the link to `peer`. If the key listing is still waiting for that peer's answer, the listing asks
+/// another replica instead.
 pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
     if list.round.asked.iter().any(|asked| asked.peer == peer && asked.answer.is_none()) {
@@ -276,7 +278,8 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     }
 }
 
-/// Handles this shard's queued answers to its own key listings. Returns false if there were none.
+/// Delivers the answers that this shard has queued for the key listings that it coordinates: its own key lists, and the
+/// replies to the listings' gets. Returns false if nothing was queued.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     let has_answers = !(cx.state.key_answers.is_empty() && cx.state.key_gets.is_empty());
@@ -296,7 +299,7 @@ fn handle_own_answers(operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl KeyList {
-    /// Selects the virtual nodes of the next round, and the replicas that are asked for each.
+    /// Selects the next batch of virtual nodes to list, and the replicas to ask for each of them.
     fn plan(&mut self, cx: &Context<'_>) -> Result<(), Refusal> {
         let (state, view) = (&*cx.state, &cx.state.view);
         let bits = view.ring.bits();

@@ -56,8 +56,8 @@ impl Outstanding {
         self.on_answer((node, self.plan.epoch), false, cx)
     }
 
-    /// Decides whether to keep waiting for replicas after the client has received its reply. The wait continues if some
-    /// replica has not answered and the deadline has not passed.
+    /// Decides whether to keep waiting for replicas after the client has received its reply. The wait ends once every
+    /// replica has answered or failed, or at the deadline.
     pub(crate) fn replied(&self, cx: &mut Context<'_>) -> Progress {
         let is_over = self.plan.quorum.is_complete() || self.plan.deadline <= cx.now.instant;
         if is_over { self.end(cx) } else { Progress::Replied }
@@ -72,8 +72,8 @@ impl Outstanding {
     }
 }
 
-/// Queues a report to each replica that missed a write, naming a node that has the write. The current view must have
-/// the epoch of `plan`.
+/// Queues a message to each replica that has missed a write. The message names a node from which the replica can fetch
+/// the write. `plan` must be from the current topology epoch.
 pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let (quorum, nodes) = (&plan.quorum, plan.nodes(&cx.state.view));
     let own = plan.me.map(usize::from);
@@ -101,8 +101,9 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Starts repair for the writes that were not allowed to wait for their slow replicas, because too many writes were
-/// already waiting. Each replica that has not acknowledged such a write is told to fetch it.
+/// Starts repair for the writes that ended right after their reply, without waiting for their slow replicas. A write
+/// ends that early if too many other writes are already waiting. Each replica that has not acknowledged such a write is
+/// told to fetch it.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {

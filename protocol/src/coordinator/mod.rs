@@ -47,12 +47,13 @@ use plan::{Access, Plan};
 pub(crate) enum Requester {
     /// A client of this node.
     Client(Origin),
-    /// A client of this node that reads a key it is watching. The get must include this node's copy, and must return
+    /// A client of this node that reads a key it is watching. Such a get must read this node's copy, and may return
     /// only a state that a majority of the replicas holds.
     Watcher(Origin),
     /// A peer that forwards a request of its client.
     Peer { peer: PeerShard, ticket: Ticket },
-    /// A key listing on this shard, which uses a get to check whether the key at index `place` exists.
+    /// A key listing that this shard coordinates. The listing uses a get to check whether one of its keys exists;
+    /// `place` is the index of that key in the listing.
     KeyList { ticket: Ticket, place: u32 },
 }
 
@@ -148,8 +149,8 @@ pub(crate) fn forwarded_request(
     }
 }
 
-/// Restarts the request of `ticket` with a new plan, for example after a topology change. The request must have had no
-/// effect yet.
+/// Restarts the request with the ID `ticket` and selects its replicas and quorum again, for example after a topology
+/// change. The request must have had no effect yet.
 pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let restarted = match operations.remove(ticket) {
         Some(Operation::Get(get)) => Some(get.into_request()),
@@ -198,7 +199,7 @@ fn begin(
     }
 }
 
-/// Plans a request, or refuses it before any work.
+/// Selects the replicas, quorum and deadline of a request, or refuses the request before any work is done.
 fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Context<'_>) -> Result<Plan, Refusal> {
     if cx.state.is_stopping {
         return Err(Refusal::Stopping);

@@ -22,12 +22,11 @@ use crate::wire::request::{Level, QuorumKind, RequestOptions};
 pub(crate) struct Plan {
     pub(crate) policy: ConflictPolicy,
     pub(crate) group: ReplicaGroup,
-    /// This node's index in the preference list, or `None` if its copy does not count towards the quorum. The copy
-    /// counts if the node is a replica and has not lost data for this key. It also counts if the node was asked as a
-    /// fallback.
+    /// This node's index in the preference list, if its copy counts towards the quorum; otherwise `None`. The copy
+    /// counts if the node is a replica with intact data for this key, or if the node was asked as a fallback.
     ///
-    /// For a write, the copy does not count if the node only becomes a replica through the ring change in progress.
-    /// Such a node may not know the versions that the write replaces.
+    /// For writes there is an exception: the copy of a node that is just becoming a replica in a ring change does not
+    /// count. Such a node may not know the versions that the write replaces.
     pub(crate) me: Option<u8>,
     /// True if this node is a replica, but may lack data for the key until repair is done.
     pub(crate) is_recovering: bool,
@@ -35,7 +34,7 @@ pub(crate) struct Plan {
     pub(crate) is_sloppy: bool,
     pub(crate) quorum: Quorum,
     pub(crate) deadline: Instant,
-    /// The epoch in which the plan is valid.
+    /// The topology epoch in which the replicas and the quorum were selected. The plan is valid only in that epoch.
     pub(crate) epoch: u64,
     /// The options of the request, with its deadline filled in.
     pub(crate) options: RequestOptions,
@@ -130,8 +129,8 @@ impl Plan {
         self.nodes(&cx.state.view).iter().position(|known| *known == node)
     }
 
-    /// The index of `node` in the preference list, if it is a replica or a fallback that was asked. Answers of other
-    /// nodes do not count.
+    /// Returns the index of `node` in the preference list if its answer counts towards the quorum. The answers of
+    /// replicas count, and so do those of fallback nodes that were asked.
     pub(crate) fn place_asked(&self, node: NodeId, cx: &Context<'_>) -> Option<usize> {
         self.place(node, cx).filter(|place| self.is_replica(*place) || self.quorum.fallbacks().has(*place))
     }
@@ -140,8 +139,8 @@ impl Plan {
         self.quorum.replicas().has(place)
     }
 
-    /// True if the node at index `place` of the preference list can coordinate a write. A node cannot if it only
-    /// becomes a replica through the ring change in progress.
+    /// True if the node at index `place` of the preference list can coordinate a write. False for a node that is just
+    /// becoming a replica in a ring change.
     pub(crate) fn may_coordinate(&self, place: usize, cx: &Context<'_>) -> bool {
         if self.is_replica(place) { cx.state.view.placement(self.group).ring.has(place) } else { self.is_sloppy }
     }
@@ -177,7 +176,8 @@ impl Plan {
         nodes.iter().enumerate().filter(may_be).map(|(place, _)| place)
     }
 
-    /// True unless this node coordinates the request as a fallback, standing in for an unavailable replica.
+    /// True if this node coordinates the request as a replica. False if it is a fallback node that stands in for an
+    /// unavailable replica.
     pub(crate) fn is_by_replica(&self) -> bool {
         self.me.is_none_or(|me| self.is_replica(me.into()))
     }

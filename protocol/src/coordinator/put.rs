@@ -61,7 +61,7 @@ enum PutStage {
     Replied,
 }
 
-/// Starts a planned put or delete.
+/// Starts coordinating a put or delete whose replicas, quorum and deadline are already selected.
 pub(crate) fn start(
     requester: Requester,
     request: DataRequest,
@@ -98,8 +98,8 @@ pub(crate) fn start(
     }
 }
 
-/// Handles a topology change for a write that is already in the log. Replicates it again with a new plan and a new
-/// ticket (operation ID), because acknowledgements from the old epoch do not count in the new one.
+/// Handles a topology change for a write that is already in the log. Acknowledgements from the old epoch do not count
+/// in the new one, so the write selects its replicas again and is sent to them under a new operation ID.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Put(Put { requester, plan, key, stage })) = operations.remove(ticket) else { return };
     let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.state, cx.now) else {
@@ -191,8 +191,8 @@ impl Put {
         self.conclude(ticket, cx)
     }
 
-    /// Sends the write to further fallback nodes until the write quorum is attainable. Sends it to at least `more`
-    /// fallbacks, if that many are available.
+    /// Sends the write to fallback nodes until enough nodes have been asked to reach the write quorum. Even if enough
+    /// have been asked already, the write goes to `more` further fallback nodes, as far as they are available.
     fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
         let PutStage::Storing { object, .. } = &self.stage else { return };
         while !self.plan.quorum.can_still_be_reached() || 0 < more {
@@ -316,7 +316,8 @@ impl Put {
         missed::notify(&self.plan, &self.key, cx);
     }
 
-    /// Ends the write if the requester has its reply, and repairs the replicas that have not acknowledged it.
+    /// If the write has already replied to its requester, ends the write and starts repair of the replicas that have
+    /// not acknowledged it.
     pub(super) fn end_if_replied(&self, cx: &mut Context<'_>) -> Progress {
         if !matches!(self.stage, PutStage::Replied) {
             return Progress::Waits;

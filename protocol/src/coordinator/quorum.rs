@@ -12,7 +12,7 @@ use super::replica_set::ReplicaSet;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quorum {
     ring: Side,
-    /// The quorum required in the ring that a ring change is moving to. Equal to `ring` if no change is in progress.
+    /// The quorum requirement in the target ring of a ring change. Equal to `ring` if no change is in progress.
     next: Side,
     fallbacks: ReplicaSet,
     answered: ReplicaSet,
@@ -97,8 +97,8 @@ impl Quorum {
         self.lacking(answers) == 0
     }
 
-    /// Returns the replicas whose answers could still help to complete the quorum. The current ring and the next one
-    /// are checked separately: if `answers` is not a quorum in a ring, all replicas of that ring are included.
+    /// Returns the replicas of each ring in which `answers` falls short of a quorum, including replicas that have
+    /// already answered. There are two rings during a ring change, the current and the next; otherwise there is one.
     pub fn wanted(&self, answers: ReplicaSet) -> ReplicaSet {
         let wanted = |side: Side| if self.lacks(side, answers) == 0 { ReplicaSet::NONE } else { side.replicas };
         wanted(self.ring).or(wanted(self.next))

@@ -20,9 +20,9 @@ struct Node {
 }
 
 impl Reach {
-    /// Records that `peer` became reachable or unreachable, and how many shards its node has. Returns false and ignores
-    /// the event if it is stale. A stale event reports the loss of a shard from before the node restarted with a
-    /// different shard count.
+    /// Records that `peer` became reachable or unreachable, and that its node has `shards` shards. Returns false if the
+    /// event is stale and was ignored. An "unreachable" event is stale if its shard count differs from the recorded
+    /// one, because it then refers to the node before a restart.
     pub(crate) fn change(&mut self, peer: PeerShard, shards: NonZeroU16, is_up: bool) -> bool {
         let fresh = || Node { id: peer.node, shards, is_up: vec![false; usize::from(shards.get())] };
         let place = self.nodes.binary_search_by_key(&peer.node, |node| node.id).unwrap_or_else(|place| {

@@ -73,17 +73,18 @@ pub(crate) use rounds::{link_down, on_answer};
 
 #[derive(Debug)]
 pub(crate) struct Register {
-    /// The requests for one register that this operation serves together. A get is batched with other requests only if
-    /// it had to wait in the key's queue.
+    /// The batch of requests that this operation serves, all for the same register. A get is part of a larger batch
+    /// only if it had to wait in the register's queue.
     requests: Vec<RegisterRequest>,
     key: ObjectKey,
-    /// The plan of the current attempt, with the attempt's deadline. Each request also has its own deadline.
+    /// The replicas, quorum and deadline of the current Paxos attempt. Each request also has its own deadline.
     pub(super) plan: Plan,
     stage: RegisterStage,
-    /// True if this is the active operation of its key on this shard; later ones queue behind it.
+    /// True if this operation may run Paxos attempts for its key. Only one operation per key on this shard may do so;
+    /// the others wait in a queue.
     has_turn: bool,
-    /// The ballot of the first Paxos attempt that sent this operation's changes to the replicas. Once it is set, the
-    /// changes may take effect even if the attempt fails.
+    /// The ballot of the first Paxos attempt that sent this operation's changes to the replicas. Once this field is
+    /// set, the changes may take effect even if the attempt fails.
     first_sent: Option<Ballot>,
     /// The outcomes of clients' earlier changes that no longer fit in the register's record. The coordinator keeps them
     /// to recognize retries.
@@ -94,7 +95,8 @@ pub(crate) struct Register {
     /// The highest competing ballot seen in this Paxos attempt. A replica that rejects the attempt reports the higher
     /// ballot that it has promised.
     outbid: Option<Ballot>,
-    /// The replicas that had not answered when the read was found slow and asked further replicas (a hedged read).
+    /// The replicas that had not answered yet when the read hedged, that is, asked further replicas because it was
+    /// slow.
     silent: ReplicaSet,
     pauses: u32,
     /// When the current ballot was chosen.
@@ -120,8 +122,8 @@ enum RegisterStage {
         ballot: Ballot,
         record: RegisterRecord,
     },
-    /// The Paxos accept phase. `is_own` is true if this operation chose the record's ballot. It is false if the ballot
-    /// stems from another coordinator or an earlier request.
+    /// The Paxos accept phase. `is_own` is true if this operation proposes `record` under its own ballot. It is false
+    /// if a read is writing back an existing record, which keeps its original ballot.
     Accepting {
         record: RegisterRecord,
         is_own: bool,
@@ -162,8 +164,8 @@ pub(crate) fn start(
     begin(purpose, key, plan, operations, cx);
 }
 
-/// Runs a no-op Paxos round so that the replicas of `key` agree. Reports the outcome to the repair operation `pull`, if
-/// there is one.
+/// Runs a Paxos round that leaves the value of `key` unchanged, so that the replicas agree on it. `pull` is the ID of
+/// the repair operation that waits for the outcome, if any.
 pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
     let plan = Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.state, cx.now);
     match plan.and_then(|plan| if operations.has_room() { Ok(plan) } else { Err(Refusal::Busy) }) {
@@ -221,9 +223,9 @@ fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     operations.wake_at(ticket, wake);
 }
 
-/// Handles the timer of a register operation. Requests that are past their deadline fail. If the operation was backing
-/// off or waiting for a timestamp, or its Paxos attempt has timed out, it starts a new attempt. If it is a slow read,
-/// it asks further replicas.
+/// Handles the timer of a register operation. First, the requests that are past their deadline fail. Then the operation
+/// starts a new Paxos attempt if it was backing off, was waiting for a timestamp, or its attempt has timed out. A slow
+/// read asks further replicas instead.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let now = cx.now.instant;
@@ -333,8 +335,8 @@ impl Register {
         }
     }
 
-    /// Returns a random backoff after a conflict with another coordinator. One coordinator must finish before the other
-    /// retries, so the backoff grows with the duration of the last attempt. A hash of key, time and node ID serves as
+    /// Returns a random backoff after a conflict with another coordinator. The backoff grows with the duration of the
+    /// last Paxos attempt, so that the other coordinator has time to finish. A hash of key, time and node ID serves as
     /// the random number.
     fn pause(&self, now: Instant) -> Duration {
         let dice = xxhash_rust::xxh3::xxh3_64_with_seed(self.key.routed(), now.0 ^ u64::from(self.plan.coordinator.0));

@@ -1,6 +1,7 @@
-//! A set of nodes of one preference list.
+//! A set of nodes, each identified by its index in a key's preference list.
 
-/// A bit set of preference list indexes, wide enough for the replicas of two rings.
+/// A bit set of indexes into a key's preference list. It is wide enough for a ring change, when the list holds the
+/// replicas of both the current and the next ring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaSet(u32);
 

@@ -26,8 +26,8 @@ pub(crate) struct ShardClock {
     /// True if this shard writes under a temporary actor ID (writer identity), instead of the one that the node has
     /// saved on disk.
     is_renamed: bool,
-    /// True if this shard has delivered and deleted hints since it took its current actor ID (writer identity). It then
-    /// has no record of the writes that it made in those hints.
+    /// True if this shard has delivered and deleted hints since it took its current actor ID (writer identity). The
+    /// shard may then have forgotten writes that it made under this ID, because only those hints held them.
     has_handed_over: bool,
     clock: HybridClock,
     /// The highest upper bound of the hybrid clock that has been appended to the log, whether or not it is durable yet.
@@ -38,8 +38,8 @@ pub(crate) struct ShardClock {
     /// The latest measured sync delay: the time from appending an upper bound of the clock to the log until it was
     /// durable.
     lag: Duration,
-    /// Since when the disk has been slow, or `None` if it is not. The disk is slow while every upper bound of the clock
-    /// takes at least [`DISK_SLOW_LAG`] to become durable.
+    /// The time at which the disk became slow, or `None` if it is not slow. The disk counts as slow as long as each
+    /// logged upper bound of the clock takes at least [`DISK_SLOW_LAG`] to become durable.
     slow_since: Option<Instant>,
     /// The writes that cannot get a timestamp until a higher upper bound of the clock is durable.
     waiting: Vec<Ticket>,
@@ -79,15 +79,15 @@ impl ShardClock {
         (self.is_renamed, self.has_handed_over) = (true, false);
     }
 
-    /// Records that a hint was handed off and deleted. This shard then has no trace of the key, not even of its own
-    /// writes to it.
+    /// Records that this shard has delivered a hint to the key's replicas and deleted it. The shard then stores nothing
+    /// for that key, so it has forgotten any writes of its own to the key.
     pub(crate) fn hand_over(&mut self) {
         self.has_handed_over = !is_planted(Planted::FallbackForgetsItsDots);
     }
 
     /// Prepares this shard to coordinate a write as a fallback node. If the shard has delivered and deleted hints, it
-    /// switches to a new actor ID (writer identity). Otherwise the new write would wrongly appear to supersede the
-    /// versions in those hints.
+    /// switches to a new actor ID (writer identity). Under the old ID, the new write would wrongly appear to supersede
+    /// the versions that the shard wrote into those hints.
     pub(crate) fn stand_in(&mut self, now: Now) {
         if self.has_handed_over {
             self.renew_actor(now);
@@ -108,8 +108,9 @@ impl ShardClock {
         Ok(Dot { hlc: self.clock.tick(now)?, actor: self.actor })
     }
 
-    /// Reserves `dot` for use as a Paxos ballot, where `dot` directly follows one that this clock has issued. Returns
-    /// false if it cannot be reserved, because the node might issue the same dot again after a restart.
+    /// Reserves `dot` as a Paxos ballot, so that this clock never issues it. `dot` must directly follow a dot that this
+    /// clock has issued. Returns false if the reservation fails, for example because `dot` is above the clock's upper
+    /// bound on disk and so could be issued again after a restart.
     pub(crate) fn take_next(&mut self, now: Now, dot: Dot) -> bool {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }

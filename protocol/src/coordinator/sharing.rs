@@ -19,7 +19,8 @@ use crate::ticket::Ticket;
 /// keys. A collision is harmless: it only keeps gets of one key from sharing an answer.
 const PLACES: usize = 64;
 
-/// A hash table from a key to the ticket of its latest get. Most of these gets have already ended.
+/// A hash table from a key to the operation ID of the latest get of that key. Entries are not removed, so most refer to
+/// gets that have ended.
 #[derive(Debug)]
 pub(crate) struct Sharing(Vec<Option<Ticket>>);
 

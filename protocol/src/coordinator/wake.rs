@@ -59,8 +59,9 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles a change of the disk's state. Operations whose records are already in the log keep waiting. Writes that are
-/// still waiting for a timestamp have logged nothing. They are retried, and refused if the disk no longer accepts them.
+/// Handles a change of the disk's state. Operations whose records are already in the log keep waiting. If the disk has
+/// become full or is failing, the writes that are waiting for a timestamp are retried. These writes have logged nothing
+/// yet, so they are refused if the disk does not accept them.
 pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.durability.change_disk(state);
     cx.renew_bound_on_slow_disk();

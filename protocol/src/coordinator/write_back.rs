@@ -34,7 +34,7 @@ pub(crate) struct WriteBack {
     pub(super) plan: Plan,
     /// The merge of the replicas' answers.
     pub(super) object: EncodedObject,
-    /// True if this node's durable copy equals `object`.
+    /// True if this node has already stored `object` durably.
     pub(super) is_stored: bool,
 }
 
@@ -43,7 +43,8 @@ pub(crate) struct WriteBack {
 #[derive(Debug)]
 pub(crate) enum WriteBackStep {
     Begin(Box<WriteBack>),
-    /// The write-back's merge into the local log has become durable, or was refused.
+    /// The result of a write-back's first step, which merges the object into the local copy: the merge is durable, or
+    /// it was refused.
     Merged(Ticket, Result<(), Refusal>),
 }
 
@@ -134,8 +135,8 @@ impl WriteBack {
         }
     }
 
-    /// Refuses the gets that are waiting for this write-back. That is safe because, like a read repair, it has at most
-    /// copied existing versions.
+    /// Refuses the gets that are waiting for this write-back. A refusal promises that the request had no effect. The
+    /// promise holds, because a write-back, like a read repair, only copies versions that already exist.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         self.answer(&refused(refusal), cx)
     }

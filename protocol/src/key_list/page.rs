@@ -20,7 +20,8 @@ pub struct KeyQuery {
     pub keyspace: Bytes,
     pub options: RequestOptions,
     pub cursor: KeyCursor,
-    /// Only keys with this prefix are listed. It is only a filter: the replicas still scan all other keys.
+    /// Only keys with this prefix are listed. The prefix does not shorten the scan: the replicas read the other keys
+    /// too, and filter them out.
     pub prefix: Bytes,
     /// The maximum number of keys in the page, from 1 to [`KEY_PAGE_KEYS_MAX`]. A page may be shorter, or even empty,
     /// although more keys follow.
@@ -84,8 +85,8 @@ impl KeyQuery {
 }
 
 impl KeyPage {
-    /// Truncates the page to `keys_max` keys. A few more are kept if needed, because a page cannot end between keys
-    /// that have the same pagination cursor.
+    /// Truncates the page to `keys_max` keys. Keys with the same cursor position must stay on one page, so the page may
+    /// keep a few more.
     fn cut(&mut self, keys_max: usize) {
         let ends = |place: &usize| are_apart(self.keys[*place - 1].token(), self.keys[*place].token());
         if let Some(end) = (keys_max.max(1)..self.keys.len()).find(ends) {

@@ -72,7 +72,7 @@ fields!(HeldKey: key, is_sure);
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyAsker {
     Peer(PeerRequest),
-    /// A key listing that this shard coordinates.
+    /// The request comes from a key listing that this same shard coordinates. Holds the listing's operation ID.
     Own(Ticket),
 }
 
@@ -202,8 +202,8 @@ impl KeyScan {
         false
     }
 
-    /// Decides whether a key listing's answer ends before the key with `token`, and if so sets its continuation cursor.
-    /// The answer ends once it is full. But it cannot end between two keys that have the same pagination cursor.
+    /// True if the answer to a key listing ends before the key with `token`; the cursor for the next request is then
+    /// set. The answer ends once it is full, except that keys with the same cursor position always stay in one answer.
     fn ends_before(&mut self, token: Token) -> bool {
         let is_full = usize::from(self.ask.keys_max) <= self.held.keys.len() || KEY_LIST_BYTES_MAX <= self.bytes;
         let last = self.held.keys.last().map(|held| held.key.token()).filter(|last| is_full && are_apart(*last, token));

@@ -15,9 +15,9 @@ use crate::encoding::{DecodeError, Field, ObjectDecodeError, Reader};
 use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MAX, OBJECT_BYTES_MAX, SIBLINGS_STORED_MAX};
 use crate::register::record::{self, RegisterRecord};
 
-/// Returns the time from which a deleted or expired object can be purged, given its encoded bytes. Returns `None` if
-/// the object has a value that never expires. The actual purge happens later, once the cluster has verified that no
-/// node holds anything older than that time.
+/// Returns the earliest time at which a deleted or expired object can be purged, given its encoded bytes. Returns
+/// `None` if the object has a value that never expires. The actual purge waits until the cluster has verified that no
+/// node holds anything older than the returned time.
 pub fn purge_at(object: &[u8]) -> Option<Hlc> {
     let is_object = matches!(object, [VERSION | record::LAYOUT, 0, ..]);
     let is_whole = is_object && HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
@@ -68,8 +68,8 @@ fn vector_place(object: &[u8]) -> Range<usize> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EncodedObject(pub(super) Bytes);
 
-/// The error for an object that would exceed a size limit. Nothing has changed. A put with a causal context may help,
-/// because it replaces the siblings that it has seen.
+/// The error for an object that would exceed a size limit. Nothing has changed. A put with a causal context may
+/// succeed, because such a put replaces the siblings that the client has read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ObjectTooLarge {
     /// The object would have more than [`crate::limits::SIBLINGS_MAX`] concurrent versions. For the result of a merge,
@@ -174,7 +174,8 @@ impl EncodedObject {
         EncodedObject(draft.write(size, arena))
     }
 
-    /// The latest timestamp in the object. A clock must observe it before it timestamps the next write to the key.
+    /// The latest timestamp in the object. A coordinator must advance its clock past this time before it timestamps the
+    /// next write to the key.
     #[inline]
     pub fn latest(&self) -> Hlc {
         // The version vector covers all siblings, so its latest entry is the latest time in the object.
@@ -200,9 +201,9 @@ impl EncodedObject {
         context::append(token_low, &self.0[vector_place(&self.0)], out);
     }
 
-    /// Checks that the object is small enough to be stored and sent. The result of a put is always small enough, but
-    /// the result of a merge must be checked before it is stored. A merge itself never fails, and versions that
-    /// replicas accepted separately may together exceed the limits.
+    /// Checks that the object is small enough to be stored and sent. The result of a put always is. The result of a
+    /// merge must be checked before it is stored: versions that replicas accepted separately may together exceed the
+    /// limits, and the merge itself does not check them.
     pub fn check_limits(&self) -> Result<(), ObjectTooLarge> {
         let counts = self.counts();
         if SIBLINGS_STORED_MAX < counts.siblings {

@@ -1,7 +1,8 @@
 //! Merges two objects of a key.
 //!
-//! A version stays if both objects have it, or if one has it and the other has not seen it. It is dropped if the other
-//! object has seen it and does not have it: then a later write has replaced it.
+//! A version that is in both objects stays. A version that is in only one object is checked against the other object's
+//! version vector. If that vector covers the version, a later write has replaced the version, and it is dropped.
+//! Otherwise it stays.
 //!
 //! Merge is commutative, associative and idempotent. So replicas can merge in any order, and repeatedly.
 
@@ -15,8 +16,8 @@ use crate::planted::{Planted, is_planted};
 use crate::register::RegisterRecord;
 
 impl EncodedObject {
-    /// Merges two objects of the same key. If the result equals one of the inputs, as it always does under
-    /// last-write-wins, it is a cheap clone of that input. Call [`EncodedObject::check_limits`] before storing the
+    /// Merges two objects of the same key. If the result equals one of the inputs, that input is cloned, which is
+    /// cheap. Under last-write-wins this is always the case. Call [`EncodedObject::check_limits`] before storing the
     /// result.
     pub fn merge(&self, other: &EncodedObject, policy: ConflictPolicy, arena: &mut BytesMut) -> EncodedObject {
         match policy {

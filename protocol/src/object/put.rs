@@ -1,4 +1,4 @@
-//! Applies a put or delete to an object. Versions that its writer has not seen stay as siblings.
+//! Applies a put or delete to an object. Versions that the writing client has not seen stay as siblings.
 
 use bytes::BytesMut;
 

@@ -96,8 +96,8 @@ impl Ask {
 }
 
 impl Asker {
-    /// Refuses a request from any other epoch, even a newer one, because promises and acceptances count only in the
-    /// epoch of the request.
+    /// Refuses a Paxos request whose topology epoch differs from this replica's, even if the request's epoch is newer.
+    /// Promises and acceptances count only in the epoch of the request.
     fn check_epoch(self, cx: &Context<'_>) -> Result<(), Refusal> {
         let (Asker::Peer(PeerRequest { epoch, .. }) | Asker::Own(_, epoch)) = self;
         if epoch == cx.state.view.epoch { Ok(()) } else { Err(Refusal::EpochTooOld) }
@@ -175,8 +175,8 @@ fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
 }
 
 impl Ask {
-    /// The acceptor's rules: returns the vote for this request, and the object to store if the record changes. `record`
-    /// is the stored record, and `held` its encoded form.
+    /// Applies the rules of a Paxos acceptor to this request. Returns the vote and, if the register's record changes,
+    /// the new object to store. `record` is the stored record, and `held` its encoded form.
     fn decide(&self, record: &RegisterRecord, held: Option<EncodedObject>) -> (Vote, Option<EncodedObject>) {
         let told = |held: Option<EncodedObject>| held.map_or(Vote::Nothing, Vote::Record);
         match self {

@@ -19,9 +19,9 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
-/// Marks a coordinator whose edits have never written a value to the register. It is stored in the `sum` field of that
-/// coordinator's entry in the record, which otherwise holds the time of its last write. Zero cannot be the marker,
-/// because coordinators that do not record write times store it.
+/// Stands for "never" as the time at which a coordinator's edits last wrote the register. A register's record stores
+/// that time for each coordinator, in the field `Remembered::sum`. Zero cannot mean "never", because coordinators that
+/// do not record write times store zero.
 const NEVER_WRITTEN: i64 = -1;
 
 /// The content of a register, as an edit receives and returns it.
@@ -31,18 +31,18 @@ pub struct Held {
     pub value: Option<Bytes>,
     /// When the value expires, in whole milliseconds. `None` means that it never expires.
     pub expires_at: Option<Hlc>,
-    /// The version of the value, or the default ballot if there is no value. It is read-only: the field that an edit
-    /// returns is ignored.
+    /// The version of the value, or the default ballot if there is no value. An edit cannot change the version: this
+    /// field is ignored in the content that the edit returns.
     ///
-    /// An edit may compare it with a version from a get. It must not put the version in its answer, because a value
-    /// that is overwritten in the same Paxos attempt gets a different version.
+    /// An edit may compare the version with one that a get has returned. An edit must not put the version in its
+    /// answer, because a value that is overwritten in the same Paxos attempt is reported with a different version.
     pub version: Ballot,
-    /// A number that changes with each write, so that an edit can detect writes to a register without a value; see
-    /// [`RegisterRecord::write_trace`]. It is set only while there is no value, because otherwise `version` is more
-    /// precise. An edit cannot change it.
+    /// A number that changes with each write of the register; see [`RegisterRecord::write_trace`]. It lets an edit
+    /// detect that an absent value was set and deleted in the meantime. While the register has a value, this field is 0
+    /// and the more precise `version` detects writes. An edit cannot change this field.
     pub write_trace: u64,
-    /// An edit sets this flag to be counted as a write although the register's content is unchanged. An example is an
-    /// edit that sets a value and then deletes it.
+    /// An edit sets this flag so that it counts as a write even though it returns the register's content unchanged. An
+    /// example is an edit that sets a value and then deletes it.
     pub is_written: bool,
 }
 
@@ -84,8 +84,9 @@ pub(crate) struct Edited {
 pub(crate) struct EditId(pub(crate) Ballot);
 
 impl EditId {
-    /// Returns the client ID under which a register's record remembers the edits of this coordinator. It is a hash of
-    /// the coordinator's actor ID, so that it is distributed like the random IDs of real clients.
+    /// Returns the client ID that stands for this batch's coordinator in a register's record, which remembers the last
+    /// change of each client. The ID is a hash of the coordinator's actor ID, so that it is distributed like the random
+    /// IDs of real clients.
     fn editor(self) -> u64 {
         xxh3_64_with_seed(b"edits", self.0.dot.actor.to_u64())
     }
@@ -137,9 +138,10 @@ impl RegisterRecord {
         Ok(Edited { answer, is_written })
     }
 
-    /// Records that the batch of edits `id` was applied under `ballot`, so that a retry does not apply it again. The
-    /// entry also stores when an edit of this coordinator last wrote a value. That time is kept in the `sum` field,
-    /// which edits do not otherwise need.
+    /// Records that the batch of edits `id` was applied under `ballot`, so that a retry does not apply the batch again.
+    /// The batch is remembered like a client's change, as a `Remembered` with the coordinator as the client. Its `sum`
+    /// field, which edits do not otherwise need, holds the time at which an edit of this coordinator last wrote a
+    /// value.
     pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
         let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {
@@ -150,11 +152,12 @@ impl RegisterRecord {
         self.remember(Remembered { client, number, ballot, verdict: Verdict::Done, sum }, older);
     }
 
-    /// Returns a number that changes with each write, even a write that leaves no value and therefore no version. It is
-    /// 0 for a register that was never written, or whose record was purged after a deletion.
+    /// Returns a number that changes with each write of the register. Unlike the version, it also reveals that an
+    /// absent value was set and deleted again. The number is 0 for a register that was never written, or whose record
+    /// was purged after a deletion.
     ///
-    /// Reads and read-only edits do not change it. It may change without a write, when a client's change fails or when
-    /// an outcome is evicted from the record.
+    /// Reads and read-only edits do not change the number. It may change without a write: when a client's change fails,
+    /// or when the outcome of an old change is evicted from the record.
     pub fn write_trace(&self) -> u64 {
         let traces = self.remembered.iter().filter_map(|outcome| {
             outcome.written_at().map(|time| xxh3_64_with_seed(&time.to_le_bytes(), outcome.client))
@@ -164,8 +167,8 @@ impl RegisterRecord {
 }
 
 impl Remembered {
-    /// Returns the timestamp of the last ballot under which this entry's client may have written the register. `None`
-    /// means that it has never written.
+    /// Returns the timestamp of the last ballot under which this outcome's client may have written the register. `None`
+    /// means that the client has never written it.
     fn written_at(&self) -> Option<u64> {
         match (self.verdict, self.sum) {
             (Verdict::Done, NEVER_WRITTEN) => None,

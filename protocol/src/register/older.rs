@@ -15,21 +15,21 @@ use crate::limits::REGISTER_OLDER_MAX;
 /// as long as no other coordinator writes the register.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OlderOutcomes {
-    /// The ballot after which no outcome has been forgotten. Every outcome of a change with a later ballot is either in
-    /// `outcomes` or still in the register's record.
+    /// The ballot after which the history of outcomes is complete. The outcome of every change with a later ballot is
+    /// either in `outcomes` or still in the register's record.
     since: Ballot,
     /// The evicted outcomes, by client id.
     outcomes: BTreeMap<u64, Remembered>,
 }
 
 impl OlderOutcomes {
-    /// Creates an empty set of evicted outcomes. `forgotten` is the highest ballot of the outcomes that the register's
-    /// record has already evicted.
+    /// Creates an empty set for the outcomes that a register's record evicts from now on. `forgotten` is the highest
+    /// ballot among the outcomes that the record has evicted so far.
     pub fn since(forgotten: Ballot) -> OlderOutcomes {
         OlderOutcomes { since: forgotten, outcomes: BTreeMap::new() }
     }
 
-    /// True if no outcome of a change with a ballot later than `seen` has been forgotten. Each such outcome is then in
+    /// True if the outcomes of all changes with a ballot later than `seen` are still known. Each of them is then in
     /// this set or in the register's record.
     pub(super) fn reach(&self, seen: Ballot) -> bool {
         self.since <= seen

@@ -28,7 +28,8 @@ pub struct RegisterRecord {
     pub promised: Ballot,
     /// The ballot under which this record was accepted.
     pub accepted: Ballot,
-    /// The value's version: the ballot of its last change. The default ballot if there is no value.
+    /// The value's version: the ballot under which the value was last changed. If there is no value, it is the default
+    /// ballot.
     pub written: Ballot,
     pub value: Option<Bytes>,
     /// When the value expires.
@@ -48,8 +49,9 @@ pub struct Remembered {
     /// The ballot under which the change took effect or failed.
     pub ballot: Ballot,
     pub verdict: Verdict,
-    /// If the change was a successful increment, the resulting value; otherwise 0. For read-modify-write edits, the
-    /// field instead holds the time of the last write: see [`RegisterRecord::write_trace`].
+    /// The new value of the register, if the change was a successful increment; otherwise 0. If the outcome belongs to
+    /// a coordinator's read-modify-write edits, the field instead holds the time at which these edits last wrote the
+    /// register: see [`RegisterRecord::write_trace`].
     pub sum: i64,
 }
 
@@ -60,8 +62,8 @@ numbered! {
         Done = 1,
         /// The addition succeeded, and the key holds the sum.
         Added = 2,
-        /// The change failed: its condition does not hold, or it is an increment and the value is not a number or would
-        /// overflow.
+        /// The change failed because its condition does not hold. An increment also fails if the value is not a number
+        /// or would overflow.
         Conflict = 3,
     }
 }
@@ -73,8 +75,9 @@ fields!(Remembered: client, number, ballot, verdict + 7, sum);
 pub struct Version {
     /// The version of the value.
     pub written: Ballot,
-    /// The ballot of the record that the client has seen. The client's next change must have a higher ballot. So if the
-    /// register has forgotten only outcomes up to this ballot, it has not forgotten the outcome of that change.
+    /// The ballot of the record that the client last saw. It tells a new change from a retry when the register
+    /// remembers no outcome for the client. The client's next change can only take effect under a higher ballot. So if
+    /// the register has evicted no outcome with a higher ballot, that change has not been applied yet.
     pub seen: Ballot,
 }
 
@@ -113,8 +116,8 @@ impl RegisterRecord {
         self.expires_at.is_some_and(|expiry| expiry <= now) && !is_planted(Planted::ExpiredIsServed)
     }
 
-    /// Deletes the value if it has expired by `now`. The deletion is part of a change on which the replicas agree, so
-    /// afterwards the clocks of other nodes do not matter.
+    /// Deletes the value if it has expired by `now`. The coordinator includes this deletion in the record that it
+    /// proposes. Once the replicas agree on that record, the value is gone even for nodes whose clocks are behind.
     pub fn expire(&mut self, now: Hlc) {
         if self.has_expired(now) {
             (self.value, self.expires_at, self.written) = (None, None, Ballot::default());
@@ -174,7 +177,8 @@ impl RegisterRecord {
         self.remembered.push(outcome);
     }
 
-    /// Replaces the ballot in the outcome of a client's last change.
+    /// Sets the ballot that the record remembers for the last change of `client`. A retry of that change then reports
+    /// this ballot as its version.
     pub(crate) fn replace_ballot(&mut self, client: u64, ballot: Ballot) {
         if let Some(outcome) = self.remembered.iter_mut().find(|outcome| outcome.client == client) {
             outcome.ballot = ballot;
@@ -215,8 +219,11 @@ impl RegisterRecord {
     }
 
     /// Merges this record with the copy that another replica has `offered`, keeping the newer value and the higher
-    /// promise. Returns `None` if taking the offered value would break this replica's Paxos promise; the replicas must
-    /// then run a new Paxos round. If `votes` is false, this replica does not vote, and its promise does not bind it.
+    /// Paxos promise.
+    ///
+    /// Returns `None` if the offered value is newer, but its ballot is lower than this replica has promised. Taking the
+    /// value would break the promise, so the replicas must run a new Paxos round instead. The check is skipped if
+    /// `votes` is false, which means that this replica does not vote in Paxos rounds.
     pub(crate) fn meet(&self, offered: &RegisterRecord, votes: bool) -> Option<RegisterRecord> {
         let promised = self.promised.max(offered.promised);
         let newer = if self.accepted < offered.accepted { offered } else { self };

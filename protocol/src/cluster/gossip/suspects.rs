@@ -61,7 +61,7 @@ impl MemberView {
     }
 }
 
-/// The number of members that report each shard as silent.
+/// For each shard, the number of members that report it as unreachable.
 type Accusers = BTreeMap<PeerShard, usize>;
 
 impl Gossip {
@@ -93,10 +93,10 @@ impl Gossip {
         accusers.into_iter().filter(|(_, count)| needed <= *count).map(|(shard, _)| shard).collect()
     }
 
-    /// True if a member's list of unresponsive shards has changed in a way that must be gossiped immediately.
+    /// True if a member's list of unreachable shards has changed in a way that must be gossiped immediately.
     ///
-    /// Adding a shard is urgent unless enough other members already report it. Removing a shard is always urgent,
-    /// because a shard is trusted again only when no member reports it.
+    /// A shard that is new on the list is urgent news if too few other members already report it. A shard that has left
+    /// the list is always urgent news, because a shard is trusted again only when no member reports it.
     pub(super) fn changes_suspicion(&self, place: usize, before: &NodeState, state: &NodeState, now: Instant) -> bool {
         let is_back = before.silent.iter().any(|shard| !state.silent.contains(shard));
         let mut added = state.silent.iter().filter(|shard| !before.silent.contains(shard));

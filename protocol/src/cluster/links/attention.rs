@@ -14,8 +14,8 @@ pub(super) struct Attention {
     looked: Instant,
     /// The time for which this shard has run without stalling, up to `looked`.
     listened: Duration,
-    /// Peers are not suspected until this shard's run time, excluding stalls, reaches this value. It gives them a grace
-    /// period after a stall, when their messages may still be in the kernel or in transit.
+    /// The end of the grace period after a stall of this shard, measured in run time that excludes stalls. Until then
+    /// no peer is suspected, because the peers' messages may still be in the kernel or in transit.
     judges_from: Duration,
 }
 

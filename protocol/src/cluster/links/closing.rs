@@ -1,5 +1,5 @@
-//! Closes links to peers. A peer's shard stays reachable if its link closes cleanly. If the link breaks, the shard
-//! counts as unreachable, because messages may be lost.
+//! Closes links to peers. A peer's shard stays reachable if an idle link to it closes. If a link breaks while in use,
+//! the shard counts as unreachable, because messages may be lost.
 
 use super::link::Link;
 use super::{LinkAction, Links};
@@ -39,8 +39,9 @@ impl Links {
         link.into_iter().for_each(|link| self.break_off(link, now, actions));
     }
 
-    /// Stops using `link` for messages to `peer`. Unless the link closed cleanly, the peer is marked as unreachable,
-    /// because messages may have been lost.
+    /// Stops using `link` for messages to `peer`, and marks the peer as unreachable, because messages may have been
+    /// lost. The peer stays reachable in two cases: the link was idle, or it closed cleanly (`is_in_order`) while a
+    /// dial to the peer is in progress.
     fn leave(&mut self, link: Ticket, peer: PeerShard, is_in_order: bool, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(route) = self.routes.get_mut(&peer).filter(|route| route.link == Some(link)) else { return };
         route.link = None;

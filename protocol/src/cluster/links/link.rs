@@ -26,8 +26,8 @@ pub(super) struct Link {
     habits: PhiAccrual,
     alive_said: Instant,
     pub(super) is_draining: bool,
-    /// True if the link was opened before the topology recorded the peer's TLS key. Such a link may not use TLS, so it
-    /// is replaced by a new one.
+    /// True if the link was opened before the topology recorded the peer's TLS key. Such a link might be unencrypted,
+    /// so it is replaced by a new one.
     pub(super) is_outdated: bool,
 }
 
@@ -68,14 +68,15 @@ impl Link {
         !self.is_outdated && !is_lost && is_preferred
     }
 
-    /// True if the peer has lost this link, and perhaps messages on it. This is inferred when the peer dials the link
-    /// `new` although this one was already established.
+    /// True if the peer has lost this link, and perhaps messages on it. The evidence is that the peer dialled the link
+    /// `new` after this link was established.
     pub(super) fn is_lost_to_peer(&self, new: &Link) -> bool {
         !new.is_dialled_here && self.greeted < new.greeted
     }
 
-    /// Records incoming traffic. Any message ends a silence, but only heartbeats are regular, so only their intervals
-    /// feed the failure detector.
+    /// Records that data has arrived, which resets the link's silence timer. `has_alive` is true if the data include a
+    /// heartbeat. Only the intervals between heartbeats feed the failure detector, because other messages are
+    /// irregular.
     pub(super) fn on_traffic(&mut self, has_alive: bool, listened: Duration) {
         self.heard = listened;
         if has_alive {

@@ -60,8 +60,9 @@ impl Links {
         }
     }
 
-    /// Records a failed dial to `node`, which determines the address of the next dial and whether it uses TLS. Returns
-    /// true if the node has probably moved from the dialled address to the one recorded in the topology.
+    /// Records a failed dial to `node`. The kind of failure determines the address of the next dial, and whether that
+    /// dial uses TLS. Returns true if the node has probably moved from the dialled address to the one recorded in the
+    /// topology.
     fn note_failure(&mut self, node: NodeId, dial: PendingDial, failure: DialFailure, now: Instant) -> bool {
         if failure == DialFailure::Refused {
             self.nodes.get_mut(&node).into_iter().for_each(|node| node.has_refused = !dial.follows_refusal);
@@ -125,9 +126,9 @@ impl Links {
         link
     }
 
-    /// Makes `link` the active link to a peer's shard. Also tells the peer that it may have missed messages, if it was
-    /// unreachable or `has_missed` is true. `has_missed` means that the peer lost an earlier link without this side
-    /// noticing.
+    /// Makes `link` the link on which messages to a peer's shard are sent. Warns the peer that it may have missed
+    /// messages in two cases: the peer was unreachable, or `has_missed` is true. `has_missed` means that the peer lost
+    /// an earlier link without this shard noticing.
     fn take_into_use(
         &mut self,
         link: Ticket,
@@ -147,9 +148,10 @@ impl Links {
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
     }
 
-    /// Records a node's details from its handshake, and closes its old links if it has restarted. If the node has a
-    /// different number of shards than assumed, the messages queued for it may be addressed to the wrong shards. They
-    /// are then removed and returned.
+    /// Updates the stored details of a node from its handshake. If the node has restarted, its old links are closed.
+    ///
+    /// If the node's shard count differs from the assumed one, the messages queued for the node may be addressed to the
+    /// wrong shards. These messages are removed from the queues and returned.
     fn meet(&mut self, greeting: PeerGreeting, now: Instant, actions: &mut Vec<LinkAction>) -> Vec<(u64, PeerMessage)> {
         let id = greeting.from.node;
         let Some(node) = self.nodes.get_mut(&id) else { return Vec::new() };

@@ -37,8 +37,8 @@ pub(super) struct Route {
     /// The time at which to tell the peer that it has missed messages. Set when a notice (one-way message) to the peer
     /// was lost.
     pub(super) owes_notice: Option<Instant>,
-    /// The last report to the protocol state machine about the peer: `Some` with the shard count of its node if
-    /// it was reachable, `None` if it was not.
+    /// The peer's reachability as last reported to the protocol state machine. `Some` means reachable, and holds the
+    /// shard count of the peer's node. `None` means unreachable.
     told: Option<NonZeroU16>,
 }
 
@@ -47,8 +47,9 @@ pub(super) struct Route {
 pub(super) struct PendingDial {
     pub(super) address: Arc<str>,
     pub(super) step: SearchStep,
-    /// True if, when this dial began, the node had refused a connection without TLS ([`Links::has_refused_plain`]). The
-    /// value is copied here because dials to the node's other shards may change the original.
+    /// True if this dial follows the node's refusal of a connection without TLS. It is a copy of
+    /// [`Links::has_refused_plain`] from the start of the dial, because dials to the node's other shards may change
+    /// that flag meanwhile.
     pub(super) follows_refusal: bool,
 }
 
@@ -117,7 +118,8 @@ impl Route {
 }
 
 impl Links {
-    /// Recomputes which shards of peers this shard needs routes to, and which of their links stay open permanently.
+    /// Recomputes the set of remote shards for which this shard keeps connection state, and decides which of the links
+    /// to them stay open permanently.
     pub(super) fn lay_routes(&mut self, now: Instant, actions: &mut Vec<LinkAction>) {
         let nodes = &self.nodes;
         let shards_of = |node| nodes.get(&node).map_or(self.shards, |node| node.shards);
@@ -164,8 +166,8 @@ impl Links {
         due.into_iter().for_each(|to| self.dial(to, now, actions));
     }
 
-    /// Returns the route to `peer`, creating it if needed, and marks it as used. Returns `None` if there is no such
-    /// shard.
+    /// Returns the connection state for `peer`, creating it if needed, and marks it as recently used. Returns `None` if
+    /// there is no such shard.
     pub(super) fn route(&mut self, peer: PeerShard, now: Instant) -> Option<&mut Route> {
         let is_there = self.nodes.get(&peer.node).is_some_and(|node| peer.shard.0 < node.shards.get());
         let route = is_there.then(|| self.routes.entry(peer).or_insert_with(|| Route::new(now)))?;

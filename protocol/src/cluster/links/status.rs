@@ -37,13 +37,13 @@ impl Links {
         Some((node.shards, node.client_addr.as_deref()))
     }
 
-    /// True if `node` is fully reachable: the links to it that are kept open permanently all work, and no dial to its
-    /// other shards has failed.
+    /// True if every shard of `node` that this shard communicates with is up. A shard is up if its link works, or if it
+    /// needs no link and no failure is known.
     pub fn is_up(&self, node: NodeId) -> bool {
         self.states_of(node).all(|state| state.is_up)
     }
 
-    /// True if all dials to a shard have failed for some seconds.
+    /// True if `peer` is in a long outage: the attempts to connect to it have kept failing for several seconds.
     pub fn is_long_gone(&self, peer: PeerShard) -> bool {
         self.routes.get(&peer).is_some_and(|route| LINK_FAILURES_LONG <= route.failures)
     }

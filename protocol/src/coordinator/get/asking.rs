@@ -37,7 +37,8 @@ impl Get {
         !self.whole.is_empty() || !self.asked_whole.without(self.plan.quorum.failed()).is_empty()
     }
 
-    /// The next reachable replica in `among` that has not yet been asked for the kind of answer that the get needs.
+    /// Selects the next reachable replica in `among` for the get to ask. A replica is normally asked only once. If the
+    /// answers differ, a replica that was asked only for a digest can be selected again, for the full object.
     pub(super) fn next_to_ask(&self, among: ReplicaSet, cx: &Context<'_>) -> Option<usize> {
         match self.is_merging {
             true => self.next_to_tell_whole(among, cx),

@@ -17,7 +17,7 @@ use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
-/// Starts the operation if its key is free, or else queues it behind the key's active operation.
+/// Starts a register operation, or queues it if another operation on the same key is running on this shard.
 pub(super) fn enter(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     match cx.state.registers.enter(&register.key, ticket) {
@@ -40,8 +40,8 @@ pub(super) fn next_turn(key: &ObjectKey, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Adds the requests that are queued for the key to the active operation, so that one Paxos attempt serves them all.
-/// Does nothing once that operation has sent changes to the replicas.
+/// Moves queued requests for the same key into the running operation `register`, so that one Paxos attempt serves them
+/// all. Does nothing once `register` has sent changes to the replicas.
 fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'_>) {
     while !register.is_out() && register.requests.len() < REGISTER_CLIENTS_MAX {
         let Some(next) = cx.state.registers.next(&register.key) else { return };
@@ -57,9 +57,9 @@ fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'
     }
 }
 
-/// Starts a Paxos attempt by choosing a ballot. If this shard made the key's last change, it uses the successor of that
-/// ballot and skips the prepare phase. That is safe because a replica that accepts a ballot also promises its
-/// successor.
+/// Starts a Paxos attempt by choosing a ballot. If this shard made the key's last change, the attempt uses the
+/// successor of that change's ballot and skips the prepare phase. Skipping is safe because a replica that accepts a
+/// ballot also promises the successor.
 pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut register) = take(ticket, operations) else { return };
     debug_assert!(

@@ -54,8 +54,8 @@ pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut 
     free(register, cx);
 }
 
-/// Fails the requests of the current Paxos attempt. Read-modify-write edits that may already have taken effect are not
-/// failed, but retried until their deadline.
+/// Fails the requests of the current Paxos attempt. The exception is a read-modify-write edit that may already have
+/// taken effect: such an edit is retried until its deadline.
 pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let (now, is_out) = (cx.now.instant, register.is_out());
@@ -75,8 +75,8 @@ fn free(register: Box<Register>, cx: &mut Context<'_>) {
     }
 }
 
-/// Removes and returns a finished register operation. If some replicas may still lack the new record, leaves an
-/// [`Outstanding`] operation in its slot to wait for their acknowledgements.
+/// Removes a finished register operation from the table of operations, and returns it. If some replicas may still lack
+/// the new record, an [`Outstanding`] operation takes over the same operation ID and waits for their acknowledgements.
 fn take_ended(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) -> Option<Box<Register>> {
     let register = get_mut(ticket, operations)?;
     if !register.is_spreading {

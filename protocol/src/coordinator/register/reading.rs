@@ -13,8 +13,9 @@ use crate::register::acceptor::Ask;
 use crate::register::record::RegisterRecord;
 use crate::ticket::Ticket;
 
-/// Starts a read round. The first round (`is_first`) asks only a minimal quorum, and one replica for the full record. A
-/// later round asks all replicas for the full record.
+/// Asks the replicas of a register for their state. The first round (`is_first`) asks only as many replicas as a quorum
+/// needs: one for the full record, and the others for their accepted ballot. A later round asks all replicas for the
+/// full record.
 pub(super) fn read(mut register: Box<Register>, is_first: bool, operations: &mut InFlight, cx: &mut Context<'_>) {
     register.stage =
         RegisterStage::Reading { is_first, newest: Ballot::default(), holders: ReplicaSet::NONE, record: None };

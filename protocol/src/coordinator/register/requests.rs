@@ -42,8 +42,8 @@ pub(super) enum Purpose {
     Settle(Option<Ticket>),
 }
 
-/// The answers that an edit (a read-modify-write function) has produced, one for each Paxos attempt, with the attempt's
-/// ballot. All are kept, because it is not known until later which attempt took effect.
+/// The results of an edit (a read-modify-write function): one for each Paxos attempt that ran the edit, with that
+/// attempt's ballot. All results are kept, because the coordinator learns only later which attempt took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
 /// The outcome that a request reports if a majority accepts the record of the current attempt.
@@ -68,8 +68,8 @@ pub(super) enum Effect {
     Written,
 }
 
-/// Tells whether an earlier Paxos attempt has already applied an operation's edits, and if so under which ballot. An
-/// attempt applies all its edits together, so one result holds for all of them.
+/// The ballot under which an earlier Paxos attempt has applied an operation's edits (read-modify-write functions), or
+/// `None` if no attempt has. An attempt applies all its edits together, so one result holds for all of them.
 pub(super) type EditsMade = Result<Option<Ballot>, Rejection>;
 
 impl RegisterRequest {
@@ -153,9 +153,9 @@ impl RegisterRequest {
         Ok(effect)
     }
 
-    /// Changes the version reported for this request's write from `ballot` to a slightly lower one. Called when a later
-    /// request in the same Paxos attempt overwrites the value. Otherwise two clients would see different values with
-    /// the same version.
+    /// Lowers the version that this request reports for its write to just below `ballot`. Called when a later request
+    /// in the same Paxos attempt overwrites the value. Both writes share the ballot, so otherwise two clients would see
+    /// different values with the same version.
     pub(super) fn lose_version(&mut self, record: &mut RegisterRecord, ballot: Ballot) {
         if let (Purpose::Change(_, change, _), Outcome::Changed(version, _)) = (&self.purpose, &mut self.outcome)
             && *version == ballot
@@ -238,8 +238,9 @@ fn answers_bytes(answers: &EditAnswers) -> usize {
     answers.iter().map(|entry| size_of_val(entry) + entry.1.len()).sum()
 }
 
-/// Reports the outcome of a no-op Paxos round to `pull`, the repair operation that requested it. If there is no such
-/// operation and the round failed, schedules repair of the key's replica group.
+/// Reports the outcome of a Paxos round that was run only to make the replicas of `key` agree. `pull` is the ID of the
+/// repair operation that waits for the outcome. If `pull` is `None` and the round failed, a comparison with the key's
+/// other replicas is scheduled.
 pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
     match pull {
         Some(pull) => cx.state.repair.merged.push((pull, outcome)),

@@ -107,7 +107,8 @@ pub(crate) fn on_answer(
     advance(ticket, operations, cx);
 }
 
-/// Moves the operation to its next stage once the round's quorum is reached or has become impossible.
+/// Checks the votes of the current Paxos round. Once they form a quorum, or a quorum has become impossible, moves the
+/// register operation to its next stage.
 pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let quorum = register.plan.quorum;
