@@ -1,7 +1,8 @@
-//! Runs the shards of a node: uses threads, sockets and files to perform the actions that `rondo-driver` decides on.
+//! Runs the shards of a node. This crate uses threads, sockets and files to perform the actions that `rondo-driver`
+//! decides on.
 //!
-//! Each shard is one executor, pinned to one core, with its own slice of the ring, its own log and its own store. Only
-//! this crate uses glommio, and all its `unsafe` code is in the module `runtime`.
+//! Each shard runs on one single-threaded async executor, pinned to one CPU core. It has its own slice of the ring, its
+//! own log and its own store. No other crate uses glommio. All `unsafe` code of this crate is in the module `runtime`.
 
 #[cfg(test)]
 #[macro_use]

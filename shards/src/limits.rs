@@ -1,13 +1,16 @@
-//! All bounds of the shards' I/O, with unit and reason. Those of the protocol are in `rondo_protocol::limits`.
+//! The limits and timeouts of the shards' I/O code, each with its unit and reason. The protocol's limits are in
+//! `rondo_protocol::limits`.
 
 use core::time::Duration;
 
 use rondo_protocol::cluster::PendingLimits;
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 
-/// Duration above which an event loop turn is counted as long, because it delays the other tasks on its CPU core.
+/// A turn (one iteration) of the event loop is counted as long if it takes more than this duration. A long turn delays
+/// the other tasks on the same CPU core.
 pub const LONG_TURN: Duration = Duration::from_millis(1);
-/// Number of unsent bytes for one peer at which the event loop ends its turn to send them.
+/// When this many bytes are waiting to be sent to one peer, the event loop ends its current iteration early and sends
+/// them.
 pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum bytes received from all sockets in one turn of the event loop. `TURN_REQUESTS_MAX` likewise limits the
 /// requests started. Each limit corresponds to about a millisecond of work.
@@ -24,12 +27,13 @@ pub const SEALED_BYTES_MAX: usize = 65 * 1024;
 /// Maximum number of request batches waiting in a shard's inbox. If it is full, the sending shard answers the requests
 /// with `Busy`.
 pub const INBOX_BATCHES_MAX: usize = 256;
-/// Maximum number of reply batches in a shard's inbox. Further batches stay with the sender, which retries on each
-/// event loop turn; their number is bounded by the requests in progress.
+/// Maximum number of reply batches in a shard's inbox. If the inbox is full, the sending shard keeps its replies and
+/// retries in each iteration of its event loop. It cannot hold more replies than there are requests in progress.
 pub const REPLY_BATCHES_MAX: usize = 256;
 /// How long a thread that is not a shard executor waits to send a message to a shard whose inbox is full.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);
-/// The initial capacity, in items, of a batch of requests or replies for another shard. It is enough for a few reads.
+/// The initial capacity, in items, of a batch of requests or replies for another shard. It is enough for the requests
+/// from a few socket reads.
 pub const MESH_BATCH_ITEMS_FIRST: usize = 64;
 /// Maximum number of messages that a shard takes from its inbox before yielding to other tasks.
 pub const INBOX_BATCHES_A_TURN: usize = 64;
@@ -38,11 +42,12 @@ pub const CALLS_WAITING_MAX: usize = 16;
 /// Maximum number of scripts waiting for the interpreter; further ones are refused as busy. Each script takes at most
 /// 100 ms, and usually less than 0.1 ms.
 pub const SCRIPTS_WAITING_MAX: usize = 1024;
-/// Time without progress after which a script interpreter with pending work counts as stuck. It is five times the time
-/// limit of the longest task that the interpreter runs.
+/// The script interpreter counts as stuck if it has pending work and makes no progress for this long. This is five
+/// times the longest time limit of any work that the interpreter does.
 pub const SCRIPTS_STUCK_AFTER: Duration = Duration::from_secs(5);
-/// Limits on the connections of one port that have not completed their handshake. A handshake takes 0.1 ms, so at the
-/// maximum rate handshakes use a fifth of a core.
+/// Limits, per port, on connections that have not completed their handshake: their number (`room`), the time for the
+/// handshake (`stay`), and new connections per second (`rate`). A handshake takes 0.1 ms, so at the maximum rate
+/// handshakes use a fifth of a CPU core.
 pub const PENDING: PendingLimits = PendingLimits { room: 1024, stay: Duration::from_secs(5), rate: 2000 };
 /// Pause after `accept` fails for lack of file descriptors, to give other connections time to close.
 pub const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -55,8 +60,8 @@ pub const OUTBOXES_BYTES_MAX: usize = 48 * 1024 * 1024;
 pub const LINK_DIAL_LIMIT: Duration = Duration::from_secs(2);
 /// Maximum number of a host name's addresses that are tried when connecting.
 pub const ADDRESSES_TRIED_MAX: usize = 4;
-/// How long a stopping node waits for its executors after draining. Threads that are stuck on a hung disk are then
-/// abandoned.
+/// How long a stopping node waits for its shards' threads to end, after it has drained its requests. When the time is
+/// up, the node abandons any thread that is stuck on a hung disk.
 pub const STOP_WITHIN: Duration = Duration::from_secs(15);
 /// Time between two checks of a file system: its free space, and whether it responds.
 pub const SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(750);
@@ -66,7 +71,7 @@ pub const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 pub const INODES_FREE_MIN: u64 = 32;
 /// A shard is reported as silent (unresponsive) if its executor has not run for this long.
 pub const SHARD_SILENT_AFTER: Duration = Duration::from_secs(1);
-/// Time between two published reports of a shard.
+/// The interval at which a shard publishes its status report for other threads to read.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which slow requests are logged. Together with [`rondo_driver::clients::limits::SLOW_REQUESTS_KEPT`] it
 /// limits the rate of these log lines.
@@ -77,16 +82,16 @@ pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
 /// Number of file descriptors that each shard reserves for its runs (sorted files), one per file. This is enough for
-/// 1.3 TB of data, or half of that during a backup.
+/// 1.3 TB of data, or for half as much data while a backup is running.
 pub const RUN_DESCRIPTORS: u64 = 4096;
-/// The size in bytes that a shard's object cache and its filter memory each get on a small machine. They are made
-/// larger only if the node then still fits into half of the machine's memory.
+/// The default size, in bytes, of a shard's object cache on a small machine. The shard's Bloom filters get the same
+/// amount. Both get more by default only if the whole node still fits into half of the machine's memory.
 pub const MEMORY_PART_BYTES_SMALL: usize = 64 << 20;
 /// Minimum combined memory of a shard's object cache and filters, in bytes.
 pub const MEMORY_SHARED_BYTES_MIN: usize = 16 << 20;
 /// Time between two checks of the machine's available memory.
 pub const MEMORY_LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum concurrent device reads per shard. An SSD reaches most of its rate at this depth.
+/// Maximum number of concurrent disk reads per shard. At this queue depth an SSD comes close to its maximum read rate.
 pub const DEVICE_READS_IN_FLIGHT_MAX: usize = 64;
 /// Maximum total bytes of a shard's concurrent device reads. A larger read runs alone.
 pub const DEVICE_READ_BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
@@ -95,8 +100,8 @@ pub const DEVICE_READ_BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
 pub const DEVICE_READS_QUEUED_MAX: usize = 4096;
 /// Maximum size, in bytes, of a read buffer that is kept for reuse. A get needs less, unless its value is large.
 pub const DEVICE_BUFFER_KEPT_BYTES_MAX: usize = 32 << 10;
-/// Maximum number of times that a read is retried after `EAGAIN` or `EINTR` without progress. After that the read
-/// fails.
+/// Maximum number of times that a disk read is retried after `EAGAIN` or `EINTR` while it makes no progress. After that
+/// the read fails.
 pub const DEVICE_READ_RETRIES_MAX: u8 = 16;
 /// Threads that read for one shard where io_uring is unavailable.
 pub const DEVICE_READ_THREADS: usize = 8;
@@ -105,7 +110,7 @@ pub const DEVICE_READ_THREADS: usize = 8;
 pub const SUBMISSION_BLOCKED_AFTER: Duration = Duration::from_millis(50);
 /// How long all reads are delegated to the kernel's worker threads after an io_uring submission has blocked.
 pub const SUBMISSION_DELEGATED_FOR: Duration = Duration::from_secs(2);
-/// Pause before a submission that the kernel refused for lack of memory is repeated.
+/// How long to wait before retrying an io_uring submission that the kernel refused for lack of memory.
 pub const SUBMISSION_RETRY_AFTER: Duration = Duration::from_millis(1);
 
 const _: () = assert!(CONNECTION_IN_FLIGHT_MAX <= u16::MAX as usize);
@@ -118,8 +123,8 @@ pub const KEEPALIVE_AFTER: Duration = Duration::from_secs(15);
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of unanswered TCP keepalive probes after which the connection is closed.
 pub const KEEPALIVE_PROBES: u32 = 5;
-/// TCP user timeout: a connection ends if its data stays unacknowledged this long, even if the other side is alive but
-/// not reading.
+/// The TCP user timeout: the kernel closes a connection whose sent data stays unacknowledged for this long. This also
+/// applies if the other side is alive but does not read.
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(40);
 /// How long a starting node waits for a port that is taken: a killed node holds its ports until its memory is released.
 pub const PORT_FREE_WITHIN: Duration = Duration::from_secs(3);
@@ -127,7 +132,7 @@ pub const PORT_FREE_WITHIN: Duration = Duration::from_secs(3);
 pub const PORT_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// Maximum number of seed nodes that a joining node asks in parallel, each on its own thread.
 pub const ASKED_AT_ONCE: usize = 64;
-/// Time between two attempts to become a member.
+/// The pause between two attempts of a new node to join the cluster.
 pub const JOIN_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Timeout of a join request; the seed node is asked again later.
 pub const JOIN_ANSWER_WITHIN: Duration = Duration::from_secs(1);
@@ -152,8 +157,9 @@ pub const CERTIFICATE_RENEWED_AFTER: Duration = Duration::from_hours(30 * 24);
 /// The node starts to warn this long before an operator-supplied certificate expires. The period is long enough to
 /// cover two weekends. It is short enough that a 90-day certificate is usually renewed before the warnings start.
 pub const CERTIFICATE_WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
-/// How far a client's clock may lag behind the node's and still accept a newly issued certificate.
+/// The tolerated clock skew for a newly issued certificate. A client accepts the certificate even if the client's clock
+/// is this far behind the node's.
 pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
-/// How long a member that starts with a new data directory waits for other members to tell it a later topology. The
-/// wait needs a limit because no member would answer if all of them were moved to new disks at the same time.
+/// How long a member that starts with a new data directory waits for the other members to send it the current topology.
+/// Without this limit, the members would wait for each other forever if all were moved to new disks at the same time.
 pub const OTHERS_HEARD_WITHIN: Duration = Duration::from_secs(3);

@@ -40,8 +40,8 @@ pub(super) struct Newcomer<'a> {
     /// The peer addresses of the seed nodes to ask.
     pub(super) join: &'a [String],
     pub(super) tls: &'a NodeTls,
-    /// Proves and verifies knowledge of the cluster key. A node with a key only joins or founds a cluster with nodes
-    /// that know the key.
+    /// Proves and verifies knowledge of the cluster key, a secret shared by the nodes. A node that has a cluster key
+    /// joins or founds a cluster only with nodes that know the same key.
     pub(super) proof: &'a ClusterProof,
     pub(super) request: PeerJoin,
 }
@@ -122,8 +122,11 @@ impl Newcomer<'_> {
         Ok(answer)
     }
 
-    /// Sends the join request over TLS, which reveals the other node's key. Falls back to plaintext for versions
-    /// without TLS, which close the connection or answer in plaintext.
+    /// Sends the join request over TLS, so that this node learns the other node's public key. `attempt` selects the
+    /// cluster key to prove.
+    ///
+    /// A node of a version without TLS closes the connection or answers in plaintext. The request is then repeated in
+    /// plaintext, unless this node has a cluster key.
     fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
         let error = match self.try_tls(address, attempt)? {
             TlsAttempt::Answered(answer) => return Ok(*answer),

@@ -161,8 +161,8 @@ impl Channel {
         }
     }
 
-    /// Sends as much of `bytes` as the socket accepts without blocking. With TLS, some more may be buffered for
-    /// [`Channel::poll_rest`] to send.
+    /// Sends as much of `bytes` as the socket accepts without blocking. With TLS, the channel may accept more bytes
+    /// than the socket does. It buffers them, and [`Channel::poll_rest`] sends them later.
     pub(crate) fn try_send(&mut self, stream: &Stream, bytes: &[u8]) -> io::Result<usize> {
         let Channel::Tls(tls) = self else { return stream.try_send(bytes) };
         let mut taken = 0;
@@ -213,7 +213,8 @@ impl Channel {
 }
 
 impl TlsChannel {
-    /// Decrypts `sealed` into `buffer`. Returns the number of decrypted bytes.
+    /// Decrypts the received TLS bytes in `sealed`, and appends the plaintext to `buffer`. Returns the number of
+    /// plaintext bytes.
     fn open(&mut self, mut sealed: &[u8], buffer: &mut BytesMut) -> io::Result<usize> {
         let mut opened = 0;
         while !sealed.is_empty() {

@@ -25,7 +25,7 @@ impl ClientSockets {
         self.all.get(&client).cloned()
     }
 
-    /// Closes the socket of a client, if it is still there.
+    /// Closes the socket of `client`. Does nothing if the socket was already removed.
     pub(super) fn close(&mut self, client: Ticket) {
         if let Some(socket) = self.all.remove(&client) {
             socket.shutdown();
@@ -38,7 +38,8 @@ impl ClientSockets {
 }
 
 impl Reactor {
-    /// Registers the socket of a client, and processes the bytes received after its first frame. The caller starts the read task.
+    /// Registers the socket of a new client connection, and processes `received`, the bytes that followed the client's
+    /// handshake message. The caller must spawn the task that reads from the returned `Source`.
     pub(super) fn add_client(&mut self, client: Ticket, socket: Rc<Socket>, received: &[u8]) -> Source {
         self.client_sockets.all.insert(client, socket);
         self.clients.receive(client, received, self.now.instant);
@@ -46,7 +47,8 @@ impl Reactor {
         Source::Client(client)
     }
 
-    /// Sends a client's remaining output, then reads and processes its input as far as the client's limits allow.
+    /// Polls one client connection. First sends any output that the socket did not accept earlier. Then reads and
+    /// processes the client's input, unless backpressure has paused the connection.
     pub(super) fn poll_client(&mut self, client: Ticket, cx: &mut Context<'_>) -> Poll<Next> {
         let Some(socket) = self.client_sockets.all.get(&client).cloned() else { return Poll::Ready(Next::End) };
         socket.listen(cx);
@@ -100,7 +102,8 @@ impl Reactor {
         let _ = socket.poll_sent(cx); // If something is left, the task is woken again.
     }
 
-    /// Begins as many requests of a client as its limits allow.
+    /// Starts the requests that have been received from `client`. Stops when none is left, or when a limit on the
+    /// connection's requests is reached.
     pub(super) fn process_client(&mut self, client: Ticket) {
         let now = self.now.instant;
         while let Some(asked) = self.clients.next_request(client, self.now, &mut self.driver) {
@@ -120,7 +123,8 @@ impl Reactor {
         self.admit_gathered();
     }
 
-    /// Processes the connections whose input was postponed for batching in this turn of the event loop.
+    /// Processes the client requests that were held back in this iteration of the event loop, so that their keys could
+    /// be looked up as one batch.
     pub(crate) fn process_postponed(&mut self) {
         while let Some(client) = self.clients.next_postponed(self.now.instant, &self.driver) {
             self.process_client(client);

@@ -87,7 +87,8 @@ async fn dial(reactor: SharedReactor, wanted: Dial) {
     }
 }
 
-/// Connects and exchanges the first frames. Returns the peer's answer, and the bytes that followed it.
+/// Connects to a peer's shard and performs the link handshake. Returns the socket, the peer's handshake reply, and any
+/// bytes received after that reply.
 async fn greet(
     reactor: &SharedReactor,
     Dial { to, address, at, key }: &Dial,
@@ -175,8 +176,8 @@ impl Reactor {
         self.driver.dial_failed(self.now, to, error.failure());
     }
 
-    /// Checks the first frame of a peer. Returns the shard that should own the link or, as the error, the encoded reply
-    /// to send before closing the connection.
+    /// Checks the first message on an incoming peer connection. Returns the local shard that should serve the
+    /// connection. An `Err` holds an encoded reply, which the caller sends before closing the connection.
     pub(super) fn identify_peer(
         &mut self,
         frame: Frame,
@@ -216,7 +217,8 @@ impl Reactor {
         Err(encoded(|out| reject.encode(out)))
     }
 
-    /// Accepts the link of an identified peer, and sends the welcome. The caller starts the read task.
+    /// Accepts a connection from a peer whose handshake message has been checked, and replies with `PEER_WELCOME`. The
+    /// caller must spawn the task that reads from the returned `Source`.
     pub(super) fn accept_link(&mut self, socket: Rc<Socket>, caller: Caller, received: &[u8]) -> Source {
         let (peer, version) = (caller.0.from, caller.1);
         let welcome = PeerWelcome { version, greeting: self.driver.greeting(self.now) };
@@ -228,7 +230,7 @@ impl Reactor {
     }
 }
 
-/// Returns the bytes that `encode` appends.
+/// Calls `encode` with an empty buffer, and returns the filled buffer.
 pub(super) fn encoded(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&mut bytes);

@@ -45,7 +45,7 @@ pub(crate) struct Arrivals {
     refused_logins: RefusedLogins,
 }
 
-/// Rate limiter for logging refused logins, which counts those of the current second.
+/// Rate limiter for the log lines about refused logins. It counts the refusals in the current second.
 #[derive(Clone, Copy, Debug, Default)]
 struct RefusedLogins {
     second: u64,
@@ -76,7 +76,7 @@ pub(crate) struct Arrival {
     pending: Ticket,
 }
 
-/// The socket of an unidentified connection, with the beginning of its first frame.
+/// A connection that has not completed its handshake: its socket, and the part of its first frame received so far.
 #[derive(Debug)]
 struct PendingSocket {
     socket: Rc<Socket>,
@@ -121,8 +121,8 @@ impl Arrivals {
         self.all.get(&arrival).map(|pending| Rc::clone(&pending.socket))
     }
 
-    /// Returns the buffer into which the next bytes of an unidentified connection should be read.
-    /// [`Reactor::take_first`] then processes them.
+    /// Returns the read buffer of a connection that has not completed its handshake. After reading bytes into the
+    /// buffer, call [`Reactor::take_first`] to process them.
     pub(super) fn room(&mut self, arrival: Arrival) -> &mut BytesMut {
         self.received.room(self.all.get(&arrival).map_or(&[], |pending| &pending.received))
     }
@@ -132,13 +132,13 @@ impl Arrivals {
         self.refused_logins.log(from, why, now);
     }
 
-    /// Removes a connection that is identified or closed.
+    /// Stops tracking a new connection, because it has completed its handshake or was closed. Returns its socket.
     pub(super) fn remove(&mut self, arrival: Arrival) -> Option<Rc<Socket>> {
         self.pending_connections(arrival.kind).leave(arrival.pending);
         self.all.remove(&arrival).map(|pending| pending.socket)
     }
 
-    /// Closes the connections that were not identified in time. Returns their number.
+    /// Closes the connections that have not completed their handshake in time. Returns how many were closed.
     pub(crate) fn sweep(&mut self, now: Instant) -> u64 {
         let mut late = 0;
         for kind in [ListenerKind::Clients, ListenerKind::Peers] {
@@ -167,7 +167,8 @@ impl Arrivals {
         }
     }
 
-    /// Chooses the shard for a client: the one that it requests, or otherwise the next in round-robin order.
+    /// Chooses the shard that serves a new client connection: `wanted` if the client has asked for a shard, and
+    /// otherwise the next shard in round-robin order.
     pub(super) fn shard_for(&mut self, wanted: Option<ShardIndex>, shards: u16) -> ShardIndex {
         let Some(wanted) = wanted else {
             self.last_shard = (self.last_shard + 1) % shards;
@@ -178,8 +179,9 @@ impl Arrivals {
 }
 
 impl Reactor {
-    /// Registers an accepted connection, for which the caller starts the read task. Returns `None` if it is refused
-    /// because too many arrive at once.
+    /// Registers a newly accepted connection, which has yet to perform its handshake. The caller must spawn the task
+    /// that reads from the returned `Source`. Returns `None` if the connection is refused because too many are arriving
+    /// at once.
     pub(super) fn arrive(&mut self, kind: ListenerKind, stream: Stream) -> Option<Source> {
         // If the socket's addresses cannot be read, the connection is already closed.
         let (from, own) = (stream.peer_addr().ok()?, stream.local_addr().ok()?.ip());
@@ -264,8 +266,8 @@ impl Reactor {
         }
     }
 
-    /// Checks the first frame of a client. Returns the shard that should serve it or, as the error, the encoded reply
-    /// to send before closing the connection.
+    /// Checks the first frame on a client connection. Returns the shard that should serve the client. An `Err` holds an
+    /// encoded reply, which the caller sends before closing the connection.
     fn identify_client(
         &mut self,
         frame: Frame,
@@ -311,7 +313,8 @@ impl Reactor {
         Next::End
     }
 
-    /// Accepts an identified connection, and processes the bytes after its first frame. The caller starts the read task.
+    /// Starts serving a client or peer whose handshake message `first` has been checked. Also processes `rest`, the
+    /// bytes that followed that message. The caller must spawn the task that reads from the returned `Source`.
     pub(super) fn accept(&mut self, socket: Rc<Socket>, first: FirstMessage, rest: &[u8]) -> Source {
         match first {
             FirstMessage::Client(greeting, connected) => {
@@ -329,8 +332,8 @@ impl Reactor {
         }
     }
 
-    /// Accepts a connection that another shard has handed over. The caller starts the read task. Returns `None` and
-    /// closes the connection if the kernel cannot poll another socket.
+    /// Starts serving a connection that another shard has handed over. The caller must spawn the task that reads from
+    /// the returned `Source`. If the socket cannot be registered with epoll, closes the connection and returns `None`.
     pub(crate) fn accept_handed(&mut self, connection: HandedConnection) -> Option<Source> {
         let HandedConnection { descriptor, channel, first, rest } = connection;
         let traffic = match &first {

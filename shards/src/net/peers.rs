@@ -41,7 +41,7 @@ pub(crate) struct Peers {
     pub(super) failed_proofs: AHashMap<PeerShard, usize>,
 }
 
-/// A request to dial a peer's shard. `at` is the timestamp to put in the first message.
+/// A request to connect to one shard of a peer. `at` is the timestamp to put in the handshake message.
 #[derive(Debug)]
 pub(super) struct Dial {
     pub(super) to: PeerShard,
@@ -64,8 +64,8 @@ impl Peers {
         self.sockets.get(&link).map(|link| Rc::clone(&link.socket))
     }
 
-    /// Returns the buffer into which the next bytes of a peer link should be read. [`Reactor::on_link_bytes`] then
-    /// processes them.
+    /// Returns the read buffer of a peer link. After reading bytes into the buffer, call [`Reactor::on_link_bytes`] to
+    /// process them.
     pub(super) fn room(&mut self, link: Ticket) -> &mut BytesMut {
         self.received.room(self.sockets.get(&link).map_or(&[], |link| &link.received))
     }
@@ -153,7 +153,8 @@ impl Reactor {
         }
     }
 
-    /// Registers the socket of a link, and handles the bytes received after the handshake. The caller starts the read task.
+    /// Registers the socket of a new peer link, and processes `received`, the bytes that followed the handshake. The
+    /// caller must spawn the task that reads from the returned `Source`.
     pub(super) fn add_link(&mut self, link: Ticket, peer: PeerShard, socket: Rc<Socket>, received: &[u8]) -> Source {
         self.peers.troubles.remove(&peer);
         self.peers.sockets.insert(link, LinkSocket { socket, peer, received: BytesMut::new() });

@@ -9,8 +9,8 @@ use std::io::{self, IoSlice, Read};
 use bytes::BytesMut;
 
 const PIECE_BYTES: usize = 2048;
-/// The maximum number of chunks passed to rustls in one write. Together they hold as many bytes as rustls encrypts
-/// before its send buffer is full.
+/// The maximum number of chunks passed to rustls in one vectored write. This many chunks are enough to fill the send
+/// buffer of rustls.
 const PIECES_MAX: usize = 32;
 
 /// Copies all of `from` to the beginning of `to`.

@@ -5,7 +5,7 @@
 //!
 //! A panic while processing a client's bytes closes only that connection, and is counted. A panic inside the protocol
 //! state machine or the store terminates the shard, because their state is unknown afterwards. Messages from peers are
-//! processed in those two components too.
+//! processed inside the state machine and the store, so a panic there also terminates the shard.
 
 use core::future::poll_fn;
 use core::task::{Context, Poll, ready};
@@ -28,7 +28,7 @@ pub(crate) enum Source {
     Link(Ticket),
 }
 
-/// How a read task continues.
+/// What the task that reads a connection does next.
 #[derive(Debug)]
 pub(crate) enum Next {
     Read,

@@ -19,8 +19,8 @@ use crate::shard::reactor::Reactor;
 const CLIENT_NAME: &str = "redis";
 
 impl Reactor {
-    /// Assigns an accepted Redis connection to the next shard, round-robin. If that is this shard, the caller starts
-    /// the read task.
+    /// Assigns a new Redis connection to a shard in round-robin order. If this shard is chosen, returns the `Source`
+    /// for which the caller must spawn a read task. Otherwise hands the connection over to the chosen shard.
     pub(super) fn arrive_redis(&mut self, stream: Stream) -> Option<Source> {
         // If the socket's addresses cannot be read, the connection is already closed.
         let (from, to) = (stream.peer_addr().ok()?, stream.local_addr().ok()?);

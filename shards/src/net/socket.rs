@@ -19,7 +19,7 @@ use crate::runtime::Stream;
 use crate::security::anonymous_clients::Connected;
 use crate::security::cluster_proof::Binding;
 
-/// Byte counts over all sockets of one kind.
+/// Byte counters shared by a shard's client sockets, or by its peer sockets.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) bytes_in: Cell<u64>,
@@ -123,7 +123,8 @@ impl Socket {
         self.unsent() < OUTBOX_BYTES_MAX && self.traffic.waiting.get() < OUTBOXES_BYTES_MAX
     }
 
-    /// Appends to the send buffer. Returns true if the caller must schedule [`Socket::flush`].
+    /// Calls `append` to add bytes to the send buffer. Returns true if no flush is scheduled yet, in which case the
+    /// caller must schedule a call of [`Socket::flush`].
     pub(crate) fn push(&self, append: impl FnOnce(&mut Vec<u8>)) -> bool {
         append(self.outgoing.borrow_mut().end());
         self.count();
@@ -147,7 +148,8 @@ impl Socket {
         self.count();
     }
 
-    /// True if the task must call [`Socket::poll_flush`].
+    /// True if the task that serves this socket must call [`Socket::poll_flush`]: either the last send was incomplete,
+    /// or the sending side is to be shut down once everything is sent.
     pub(crate) fn has_to_flush(&self) -> bool {
         self.is_congested.get() || self.ends_when_sent.get()
     }

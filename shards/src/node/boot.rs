@@ -34,8 +34,8 @@ pub(crate) struct OpenShard {
 
 /// Recovers every shard of the data directory, in parallel.
 ///
-/// The caller sets `lacks_nothing` if no other node can hold data that belongs on this node. A new, empty directory
-/// then counts as complete.
+/// The caller sets `lacks_nothing` if no other node can hold data that belongs on this node. A new, empty directory is
+/// then not treated as missing data.
 pub(crate) fn open_shards(
     config: &NodeConfig,
     directory: &NodeDir,
@@ -97,7 +97,8 @@ pub(crate) fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Returns a salt that differs between process starts; it need not be random.
+/// Returns a salt for the checksums of the write-ahead log. It must differ between process starts, but need not be
+/// random.
 pub(crate) fn salt() -> u64 {
     (unix_time().as_nanos() as u64) ^ (u64::from(std::process::id()) << 32)
 }
@@ -113,8 +114,8 @@ pub(crate) fn listen_on(address: SocketAddr) -> Result<(TcpListener, SocketAddr)
     listen().map_err(|error| StartError::Listen { address, error })
 }
 
-/// Listens on `address` and on the additional addresses in `beside`, skipping any additional address that cannot be
-/// bound. Returns all listeners, and the address to which the first one is bound.
+/// Listens on `address`, and on each address in `beside` that can be bound. Returns all listeners, and the local
+/// address of the listener for `address`.
 pub(crate) fn listen_on_each(
     address: SocketAddr,
     beside: &[SocketAddr],

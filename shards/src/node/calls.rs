@@ -45,8 +45,8 @@ impl Default for CallQueue {
 }
 
 impl Node {
-    /// Calls the admin service of a member, which may be this node. The returned channel yields the answer, or the
-    /// reason for failure, before the timeout `within` has passed. It yields nothing if this node stops.
+    /// Calls the admin service of the member `to`, which may be this node. Within the timeout `within`, the returned
+    /// channel yields either the answer or the reason why there is none. The channel yields nothing if this node stops.
     pub fn call(&self, to: NodeId, kind: u16, body: Vec<u8>, within: Duration) -> Receiver<CallOutcome> {
         let (sender, answer) = flume::bounded(1);
         let call = Call { to, kind, body: body.into(), within };

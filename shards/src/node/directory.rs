@@ -19,13 +19,14 @@ pub enum StartStep {
     },
     /// The node is asking the members of an existing cluster to let it join.
     Joining,
-    /// The node is trying to join a cluster, but none of the nodes that it knows is a member of one.
+    /// The node is trying to join a cluster, but has found no node that already belongs to one.
     Unfounded,
     /// The shards are replaying their write-ahead logs.
     Recovering,
 }
 
-/// Called with the progress of a starting node, from any thread. `Break` cancels the start and leaves everything unchanged.
+/// A callback that receives the progress of a starting node. It may be called from any thread. Returning `Break`
+/// cancels the start and leaves everything unchanged.
 pub type OnStep<'a> = &'a (dyn Fn(StartStep) -> ControlFlow<()> + Sync);
 
 /// Locks the data directory, logs its warnings, and reshards it if `config` has another number of shards.

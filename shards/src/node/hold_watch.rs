@@ -1,8 +1,8 @@
 //! Checks periodically that this node still has exclusive use of the data directory.
 //!
-//! If the file `LOCK` is removed, a node of version 0.1.0 could start in the same directory. The check recreates the
-//! file. If another process has taken the lock first, this node immediately stops writing and exits, because the two
-//! would overwrite each other's files.
+//! If the file `LOCK` is removed, a node of version 0.1.0 could start in the same directory. The check therefore
+//! recreates the file. If another process has taken the lock first, this node immediately stops writing and exits,
+//! because the two processes would overwrite each other's files.
 
 use std::io;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ pub(crate) struct HoldWatch {
 }
 
 impl HoldWatch {
-    /// Starts a thread that checks the directory lock `hold`. If the lock is lost, the shards' writes are forbidden
-    /// through `spaces`.
+    /// Starts a thread that periodically checks `hold`, the lock on the data directory. If the lock is lost, the thread
+    /// marks each shard's file system state in `spaces` as unwritable, which stops the shard's writes.
     pub(crate) fn start(
         hold: Arc<Hold>,
         spaces: Vec<Arc<FreeSpace>>,

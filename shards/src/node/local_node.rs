@@ -93,8 +93,8 @@ impl LocalNode {
         }
     }
 
-    /// Collects the facts of a node that is about to serve. `own` is its entry in the topology; the tuple holds the
-    /// bound client, peer and Redis addresses.
+    /// Builds the description of the local node just before it starts to serve. `own` is the node's member record in
+    /// the topology. The tuple holds the addresses on which it listens for clients, peers and Redis clients.
     pub(crate) fn new(
         config: &NodeConfig,
         topology: &Topology,

@@ -12,8 +12,8 @@ use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
-/// The total memory divided by this number is a reserve that the object caches leave free. The reserve is for other
-/// programs, and for the nodes' needs other than caching.
+/// The object caches leave `1 / RESERVE_PARTS` of the total memory free. This reserve is for other programs, and for
+/// the memory that nodes need outside their caches.
 const RESERVE_PARTS: u64 = 4;
 
 /// Returns the total memory that the process may use, in bytes: that of the machine, or its cgroup limit if that is
@@ -22,7 +22,8 @@ pub fn memory_of_machine() -> Option<u64> {
     scopes().map(|scope| scope.total).min()
 }
 
-/// Handle of the thread that monitors available memory and publishes the headroom. Dropping it ends the thread.
+/// Handle of the thread that monitors how much memory is available beyond a reserve. Dropping the handle ends the
+/// thread.
 #[derive(Debug)]
 pub(crate) struct MemoryWatch {
     /// The available memory minus the reserve that caches must leave free, in bytes. It is negative if memory is short,

@@ -30,9 +30,9 @@ pub const HTTP_BYTES_MAX: usize = 88 << 20;
 /// Memory of the program, its HTTP threads, the script interpreter and allocator overhead, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 
-/// The memory budget for repair between replicas, in bytes, including the Merkle trees. It allows each repair response
-/// to exceed its usual size by one object of the maximum size. It also allows for two batches of received records,
-/// because one is collected while the other is written to the store.
+/// The memory budget for repair between replicas, in bytes. It covers the Merkle trees, the repair responses and the
+/// received records. Each response may exceed its usual size by one object of the maximum size. Two batches of received
+/// records are counted, because one fills while the other is written to the store.
 const REPAIR_BYTES: usize = SURVEYS_BYTES_MAX
     + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
     + 2 * INGEST_BYTES
@@ -45,7 +45,8 @@ pub struct MemoryBound {
     pub log: u64,
     /// Two memtables per shard: one fills while the other is written to the sorted store.
     pub memtables: u64,
-    /// Memory for the object caches. It excludes the unused Bloom filter memory (`filter`) that the caches can borrow.
+    /// Memory for the object caches. The caches can also borrow memory that the Bloom filters leave unused; that memory
+    /// is counted in `filter`, not here.
     pub cache: u64,
     /// Memory for the in-memory metadata of the sorted files: Bloom filters, sparse indexes (fences) and directories.
     pub filter: u64,
@@ -91,8 +92,8 @@ impl MemoryBound {
     /// Returns the minimum memory that a node with `config` needs to start, in bytes.
     ///
     /// This is the node's worst-case memory use without the peaks caused by compaction, uploads, watches, repair, HTTP
-    /// and scripts. These peaks are left out because they are short and seldom coincide. Counting them could also
-    /// reject a machine that was sufficient for an earlier version.
+    /// and scripts. These peaks are left out because they are short and seldom coincide. If they were counted, an
+    /// upgraded node could also refuse to start on a machine that was large enough for an earlier version.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
         let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES + WATCH_MEMORY_BYTES as u64);

@@ -28,8 +28,8 @@ impl NodeConfig {
     /// Reduces the shard count until the node's worst-case memory use fits into `machine` bytes, assuming small caches
     /// and Bloom filters. At least one shard remains.
     ///
-    /// `existing` is the data directory's current shard count. The reduction stops at that count if the node can start
-    /// with it, because changing the count would move all data.
+    /// `existing` is the data directory's current shard count. Changing that count would move all data, so the
+    /// reduction stops at `existing` if the machine has the minimum memory for that many shards.
     pub fn fit_shards(&mut self, machine: u64, existing: Option<u16>) {
         (self.cache_bytes, self.filter_bytes) = (MEMORY_PART_BYTES_SMALL, MEMORY_PART_BYTES_SMALL);
         while let Some(fewer) = NonZeroU16::new(self.shards.get() - 1) {

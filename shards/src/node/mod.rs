@@ -64,8 +64,8 @@ const FAILURE_REPORT_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stopped {
-    /// True if everything acknowledged is durable and the data directory is marked clean. The next start then needs no
-    /// new incarnation number.
+    /// True if all acknowledged writes are durable and the data directory is marked as cleanly shut down. The node then
+    /// keeps its incarnation number at the next start.
     pub is_clean: bool,
     /// The number of requests that were still unanswered when the time limit for draining expired.
     pub cut_short: usize,
@@ -89,7 +89,8 @@ pub struct Node {
     pub(crate) watches: Vec<Arc<ShardWatch>>,
     lineages: Vec<u64>,
     pub(crate) mesh: Mesh,
-    /// Duplicates of the sockets that the first shard accepts on; [`Node::drain`] shuts them down.
+    /// Duplicate descriptors of the node's listening sockets. [`Node::drain`] uses them to shut the sockets down, so
+    /// that the first shard stops accepting connections.
     listeners: Vec<TcpListener>,
     executors: Vec<JoinHandle<bool>>,
     directory: NodeDir,
@@ -124,8 +125,8 @@ impl Node {
         Node::start_watched(config, &|_| ControlFlow::Continue(()), &no_orders)
     }
 
-    /// Like [`Node::start`], but reports its progress to `on_step`. While the node waits for admission to a cluster, an
-    /// operator's command on `orders` can make it found one.
+    /// Like [`Node::start`], but reports its progress to `on_step`. While the node waits to join a cluster, an
+    /// operator's command received on `orders` can make it create a new cluster instead.
     pub fn start_watched(
         mut config: NodeConfig,
         on_step: OnStep<'_>,
@@ -223,12 +224,12 @@ impl Node {
         }
     }
 
-    /// Sets whether the node reports the health problem that it has no cluster key in common with other members.
+    /// Turns on or off the health warning that this node shares no cluster key with other members.
     pub fn set_key_apart(&self, is_apart: bool) {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Sets the age of the last good backup, for the status and for clients.
+    /// Records the age of the last complete backup, which the node reports in its status and to clients.
     pub fn set_backup_age(&self, age: rondo_protocol::topology::BackupAge) {
         for (stored, time) in self.local.backup_age.iter().zip([age.good_at, age.overdue_at]) {
             stored.store(time, std::sync::atomic::Ordering::Relaxed);
@@ -258,8 +259,8 @@ impl Node {
         self.directory.keyring()
     }
 
-    /// Gives each shard a job for its store thread. The job is dropped if the shard's inbox stays full for
-    /// [`crate::limits::TELL_LIMIT`] or the shard ends first.
+    /// Runs a job on each shard's store thread; `make` creates the job for each shard. A job is dropped if its shard's
+    /// inbox stays full for [`crate::limits::TELL_LIMIT`], or if the shard stops first.
     pub fn run_on_shards(&self, make: impl Fn(ShardIndex) -> ShardJob) {
         for shard in self.mesh.shards() {
             let job = make(shard);
@@ -267,7 +268,8 @@ impl Node {
         }
     }
 
-    /// The hottest keys of the last minute, in shard order. `None` if a shard does not answer in time.
+    /// Returns each shard's most requested keys of the last minute, in shard order. Returns `None` if a shard does not
+    /// answer in time.
     pub fn hottest_keys(&self) -> Option<Vec<Hottest>> {
         self.ask_each(|reactor| reactor.driver.core().hot_keys().hottest(reactor.now.instant))
     }
@@ -326,7 +328,7 @@ impl Node {
         Stopped { is_clean, cut_short, left }
     }
 
-    /// True if all remaining shards wait for a hung disk.
+    /// True if every shard that has not stopped yet is waiting for a hung disk.
     fn only_stalled_shards_are_left(&self) -> bool {
         let left = self.executors.iter().zip(&self.watches).filter(|(executor, _)| !executor.is_finished());
         left.map(|(_, watch)| watch.report().disk.condition).all(|condition| condition == DiskCondition::Stalled)
@@ -388,7 +390,8 @@ impl Node {
         self.await_ready(&readies)
     }
 
-    /// Starts one executor and a thread that joins it: glommio reports errors only to the joining thread.
+    /// Starts the executor of one shard, and a second thread that waits for the executor to exit. The second thread is
+    /// needed because glommio reports an executor's error only to the thread that joins it.
     fn start_executor(
         &self,
         shard: ShardIndex,

@@ -12,9 +12,9 @@ use crate::config::NodeConfig;
 use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, PENDING, RUN_DESCRIPTORS};
 use crate::node::boot::bind_patiently;
 
-/// Minimum client connections per shard that the descriptor limit must allow for the node to start.
+/// The node refuses to start unless its file descriptor limit allows at least this many client connections per shard.
 const CONNECTIONS_AT_LEAST: u64 = 128;
-/// Maximum directory depth at which the data directory can contain runs (sorted data files).
+/// How many directory levels below the data directory are searched when its runs (sorted data files) are counted.
 const DATA_DEPTH_MAX: usize = 5;
 
 /// A failed startup check of ports or resource limits. Nothing was changed; the message names the remedy.
@@ -42,7 +42,8 @@ impl PreflightError {
     }
 }
 
-/// Checks that the ports are free, and raises the locked-memory limit, which io_uring's rings count against.
+/// Checks that the node's ports are free. Also raises the limit on locked memory, because the queues of io_uring count
+/// against that limit.
 pub fn preflight(config: &NodeConfig) -> Result<(), PreflightError> {
     raise(Resource::Memlock, u64::MAX);
     check_port("clients", config.listen)?;

@@ -13,8 +13,7 @@ use crate::shard::reactor::Reactor;
 pub struct RepairView {
     /// The counters of the shard's protocol state machine.
     pub stats: Stats,
-    /// The token ranges in which the shard is missing data, and the replicas that it is waiting for to supply that
-    /// data.
+    /// The token ranges in which the shard is missing data, with the replicas from which it still expects that data.
     pub wounded: Vec<Wounded>,
     /// The token ranges that were repaired from replicas that were missing data themselves. Writes in these ranges may
     /// have been lost. The list covers the time since the node started.

@@ -35,7 +35,7 @@ impl Node {
     }
 }
 
-/// Threads that wait for the outcome of an operation of this shard, by the operation's number.
+/// Threads that are waiting for this shard to complete an operation. Each is stored with the ID of its operation.
 #[derive(Debug)]
 pub(crate) struct WaitingThreads<T> {
     last: u64,
@@ -49,7 +49,8 @@ impl<T> Default for WaitingThreads<T> {
 }
 
 impl<T> WaitingThreads<T> {
-    /// Registers a waiting thread. Returns the id for the operation that it waits for, which is never 0.
+    /// Registers a waiting thread by the channel on which it expects the outcome. Returns a new ID, never 0, for the
+    /// operation that the thread waits for.
     pub(crate) fn add(&mut self, thread: Sender<T>) -> u64 {
         self.last += 1;
         self.waiting.push((self.last, thread));

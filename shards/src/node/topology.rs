@@ -1,8 +1,9 @@
 //! Saves the topology that the cluster has agreed on to disk, and passes it to all shards. [`join`] covers how a new
 //! node joins a cluster.
 //!
-//! A dedicated thread does both for shard 0. On `keep`, it writes the consensus state to disk and answers `kept`. On
-//! `adopt`, it sends a decided topology to every shard.
+//! Shard 0 runs the consensus, and delegates saving and distributing to a dedicated thread with two requests. On
+//! `keep`, the thread writes the consensus state to disk and answers `kept`. On `adopt`, it sends a decided topology to
+//! every shard.
 //!
 //! ```text
 //! shard 0 ──keep──► this thread: disk ──kept──► shard 0        shard 0 ──adopt──► this thread ──► every shard
@@ -70,7 +71,8 @@ pub(crate) struct StartTopology {
     pub(crate) durable_state: DurableState,
     /// True if this start creates a new cluster, in which case no other node can hold data yet.
     pub(crate) is_founding: bool,
-    /// The operator's command that founded the cluster, if any. It is answered once the topology is durable.
+    /// The operator's command that created the cluster, if any. The operator gets the reply once the topology is saved
+    /// to disk.
     pub(crate) order: Option<FoundingOrder>,
     pub(crate) tls: Arc<NodeTls>,
 }
@@ -138,8 +140,8 @@ pub(crate) fn find(
     Ok(StartTopology { is_founding: is_founder && !is_kept, durable_state, order, tls })
 }
 
-/// The topology's entry for this node, if it is a member. Call it after verifying that the data directory belongs to
-/// this node.
+/// Returns this node's member record in the topology, or an error if the node is not a member. Call it after verifying
+/// that the data directory belongs to this node.
 pub(crate) fn own_entry<'a>(durable_state: &'a DurableState, name: &str) -> Result<&'a Member, StartError> {
     let is_over = durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk);
     durable_state.topology.named(name).filter(|_| !is_over).ok_or_else(|| no_member(name))
@@ -188,11 +190,11 @@ impl Outlook {
     }
 }
 
-/// Runs the topology thread, which saves topologies and distributes them to all shards on behalf of shard 0, until that
-/// shard stops.
+/// Runs the topology thread until shard 0 stops. On behalf of shard 0, this thread saves topologies to disk and
+/// distributes them to all shards.
 ///
-/// `disk` is the ID of this node's data directory. `replaces` is the previous ID, under which the other members may
-/// still know this node.
+/// `disk` is the ID of this node's data directory. `replaces` is the directory's previous ID, under which the other
+/// members may still know this node.
 pub(crate) fn keep(
     (directory, keyring): (PathBuf, Keyring),
     (me, disk, replaces): (NodeId, u64, u64),

@@ -27,7 +27,7 @@ impl Alarm {
         Ok(Alarm { timer: Polled::new(poller, timer)?, at: Cell::new(None) })
     }
 
-    /// Arms the timer to fire at `at` or earlier.
+    /// Arms the timer to fire at `at`, unless it is already armed for an earlier time.
     pub(super) fn set(&self, at: Instant) {
         if self.at.get().is_some_and(|earlier| earlier <= at) {
             return;

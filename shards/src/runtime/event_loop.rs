@@ -34,7 +34,7 @@ use super::timers::Timers;
 
 /// Number of event loop iterations after which the loop polls for new I/O events even if tasks are runnable.
 const TURNS_WITHOUT_EVENTS: u32 = 4;
-/// Number of times that a task may call [`yield_if_needed`] within one poll before the call really yields.
+/// The number of times that a task may call [`yield_if_needed`] within one poll without actually yielding.
 const STEPS_PER_TURN: u32 = 4;
 
 thread_local! {
@@ -142,8 +142,8 @@ impl EventLoop {
         CURRENT.try_with(|current| current.borrow().as_ref().map(call)).ok().flatten()
     }
 
-    /// Polls a task by calling `poll`, after resetting the number of `yield_if_needed` calls that the task may make
-    /// without yielding. If the executor's main future has already finished, returns `Ready` without polling the task.
+    /// Polls a task by calling `poll`, after giving the task a fresh budget of `yield_if_needed` calls. If the
+    /// executor's main future has already finished, returns `Ready` without polling the task.
     pub(super) fn poll_task(&self, poll: impl FnOnce() -> Poll<()>) -> Poll<()> {
         if self.has_ended.get() {
             return Poll::Ready(());
@@ -188,7 +188,7 @@ impl EventLoop {
         self.rings.borrow_mut().retain(|ring| ring.upgrade().inspect(|ring| ring.announce_completed()).is_some());
     }
 
-    /// Shuts the event loop down: wakes every task for a final poll, which drops it.
+    /// Shuts the event loop down. Wakes every task, so that the scheduler polls it once more and then drops it.
     fn end(&self) {
         self.has_ended.set(true);
         self.tasks.wake_all();

@@ -44,8 +44,9 @@ pub(crate) use thread_disk::ThreadDisk;
 /// for a CPU core. It is the shortest slice that Linux grants.
 const SHORT_SLICE: Duration = Duration::from_micros(100);
 
-/// Gives the current thread scheduling precedence over store threads, which run for milliseconds at a time. Meant for
-/// executors and log threads, whose short tasks are on the critical path of requests. Has no effect on older kernels.
+/// Asks the Linux scheduler to run the current thread ahead of the store threads, which run for milliseconds at a time.
+/// Executors and log threads call this, because their short bursts of work are on the critical path of requests. Has no
+/// effect on older kernels.
 fn go_before_others() {
     if let Err(error) = raw::run_in_slices(SHORT_SLICE) {
         tracing::debug!(%error, "cannot shorten the scheduler time slice of latency-critical threads");

@@ -13,7 +13,7 @@ pub(crate) struct Notify {
 }
 
 impl Notify {
-    /// Wakes the waiting task, or the next one that waits.
+    /// Wakes the waiting task. If no task is waiting, the next call of `wait` returns at once.
     pub(crate) fn notify(&self) {
         if self.notified.replace(true) {
             return; // The next wait returns at once.

@@ -27,7 +27,8 @@ const _: () = assert!(2 * BATCH_BYTES_WANTED <= SPARE_BYTES_MAX, "the memory of 
 /// The memory of the last dropped buffer, kept for reuse.
 pub(super) type Spare = Arc<Mutex<Option<Pages>>>;
 
-/// An anonymous memory mapping, separate so that `madvise` on it does not affect the heap.
+/// An anonymous memory mapping. It is separate from the heap, so that calling `madvise` on it does not affect other
+/// allocations.
 #[derive(Debug)]
 pub(crate) struct Pages {
     mapping: MmapMut,

@@ -17,11 +17,11 @@ use rustix::net::RecvFlags;
 
 use super::device_reader::Transfer;
 
-/// Asks the scheduler to run the current thread sooner than others of its priority, but for at most `slice` at a time.
-/// Linux supports this since 6.12.
+/// Asks the Linux scheduler to give the current thread time slices of length `slice`. A thread with shorter slices is
+/// scheduled sooner than others of the same priority. Linux supports this since 6.12.
 ///
 /// # Errors
-/// The kernel is older, or forbids it. Nothing has changed then.
+/// The kernel is older, or forbids the call. Nothing has changed then.
 pub(super) fn run_in_slices(slice: Duration) -> io::Result<()> {
     const SIZE: u32 = size_of::<libc::sched_attr>() as u32;
     // SAFETY: `struct sched_attr` consists of integers only, all of which may be zero.
@@ -51,7 +51,7 @@ pub(super) fn receive_behind(socket: impl AsFd, buffer: &mut BytesMut) -> Result
     Ok(count)
 }
 
-/// The thread that starts a read in the kernel.
+/// Selects which thread starts an io_uring read inside the kernel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Issuer {
     /// The submitting thread starts the read. The kernel passes it to a worker thread if it expects to block.
@@ -76,7 +76,7 @@ impl ReadRing {
         Ok(ReadRing { uring, in_flight: Slab::default() })
     }
 
-    /// Adds a read of the missing part of `transfer` to the next submission.
+    /// Queues a read of the bytes that `transfer` has not read yet. The next submission passes it to the kernel.
     ///
     /// # Panics
     /// The ring already holds `depth` reads that are not submitted.

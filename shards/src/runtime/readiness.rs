@@ -1,7 +1,8 @@
-//! The readiness of a descriptor, as known from the executor's epoll events.
+//! Tracks whether a file descriptor is readable and writable, based on the executor's epoll events.
 //!
-//! The kernel reports each change once. So a descriptor counts as readable until a read has found it empty, and as writable until a write
-//! has found it full. At first it counts as neither: the kernel reports its state after it was registered.
+//! The events are edge-triggered: the kernel reports each change only once. A descriptor therefore counts as readable
+//! until a read finds it empty, and as writable until a write finds it full. A new descriptor counts as neither, until
+//! the kernel reports its initial state after registration.
 
 use core::cell::{Cell, RefCell};
 use core::task::{Context, Poll, Waker};
@@ -12,7 +13,7 @@ use rustix::event::epoll::EventFlags;
 pub(super) struct Readiness {
     is_readable: Cell<bool>,
     is_writable: Cell<bool>,
-    /// True if the other side has closed or an error has occurred, so that no read would block.
+    /// True if the other side has closed the connection, or an error has occurred. From then on, reads never block.
     has_ended: Cell<bool>,
     task: RefCell<Option<Waker>>,
 }

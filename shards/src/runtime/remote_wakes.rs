@@ -24,7 +24,8 @@ const CALLED: u8 = 2;
 #[derive(Debug)]
 pub(super) struct RemoteWakes {
     state: AtomicU8,
-    /// The tasks woken by other threads: at most one entry for each channel that a task waits for.
+    /// The IDs of the tasks that other threads have woken. A task is listed at most once for each channel that it waits
+    /// on.
     tasks: Mutex<Vec<Ticket>>,
     eventfd: OwnedFd,
 }

@@ -20,8 +20,8 @@ const IO_MEMORY_BYTES: usize = 64 << 10;
 const RING_DEPTH: usize = 256;
 /// glommio's preemption interval, after which it polls its io_uring rings even if tasks are ready.
 ///
-/// The interval is long to avoid a hang in glommio 0.9.0. That version sleeps forever if the interval expires after it
-/// has started the timer but before it first checks its queues.
+/// The interval is long to avoid a hang in glommio 0.9.0. That version starts the preemption timer and then checks its
+/// queues for the first time. If the timer expires between these two steps, glommio sleeps forever.
 const PREEMPT_AFTER: Duration = Duration::from_hours(1);
 
 pub(super) enum Scheduler {
@@ -63,7 +63,8 @@ impl Scheduler {
         Ok(Scheduler::Plain)
     }
 
-    /// Polls `main` and all spawned tasks until `main` returns. `main` must wake itself whenever it is pending.
+    /// Polls `main` and all spawned tasks until `main` completes. Each time `main` returns `Pending`, it must have
+    /// called its own waker.
     pub(super) fn run<T>(&self, main: impl Future<Output = T>) -> T {
         match self {
             Scheduler::Glommio(executor) => executor.run(main),

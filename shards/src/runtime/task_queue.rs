@@ -67,7 +67,8 @@ impl TaskQueue {
         }
     }
 
-    /// Polls one task. Holds no borrow while the task runs or is dropped, because it may spawn and wake others.
+    /// Polls one task. The queue is not borrowed while the task runs or is dropped, because the task may spawn and wake
+    /// other tasks.
     fn poll(&self, task: Ticket, mut future: BoxedTask, waker: Waker) {
         if future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
             self.tasks.borrow_mut().remove(task);

@@ -19,7 +19,7 @@ pub(super) struct Timer {
 }
 
 impl Timers {
-    /// Adds a timer. From `at` on, [`Timers::take_expired`] returns its `waker`.
+    /// Adds a timer that expires at `at`. Once it has expired, [`Timers::take_expired`] returns `waker`.
     pub(super) fn insert(&mut self, at: Instant, waker: Waker) -> Timer {
         self.count += 1;
         let timer = Timer { at, number: self.count };

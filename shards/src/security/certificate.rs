@@ -167,7 +167,8 @@ impl ServerCertificate {
         files.map_or(Ok(false), |files| self.use_files(files).map(|()| true))
     }
 
-    /// Signs the certificate with this authority from now on.
+    /// Sets the certificate authority that signs this node's certificate, and reissues the certificate if the authority
+    /// has changed. With `None`, the certificate is self-signed.
     pub fn set_authority(&self, authority: Option<&Authority>) {
         let mut current = self.issued.lock();
         if current.authority.as_ref() != authority {

@@ -1,7 +1,7 @@
 //! How two nodes prove to each other that they know the cluster key.
 //!
-//! Each side sends a MAC of a value that only the two ends of one TLS connection share (RFC 9266). So a proof holds for
-//! no other connection, and a man in the middle cannot relay it.
+//! Each side sends a MAC of the TLS channel binding (RFC 9266), a value that only the two ends of one connection share.
+//! A proof is therefore valid on that connection only, and a man in the middle cannot relay it.
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 use rondo_protocol::wire::PeerProof;
@@ -29,8 +29,8 @@ impl ClusterProof {
         ClusterProof(keys.map(|key| Key::new(HMAC_SHA256, &key.derive("rondo join"))).collect())
     }
 
-    /// True if this node has a cluster key (a shared secret). Nodes that are unknown to the cluster must then prove
-    /// that they have the key too.
+    /// True if this node has a cluster key (a shared secret). In that case, any node that the cluster does not know yet
+    /// must prove that it has the same key.
     pub(crate) fn is_needed(&self) -> bool {
         !self.0.is_empty()
     }

@@ -69,8 +69,8 @@ impl NodeTls {
         Ok(NodeTls { key, identity, library, server: Arc::new(server) })
     }
 
-    /// Creates the TLS client state for a connection to a node that must authenticate with the `expected` key. With
-    /// `None` any key is accepted, and [`peer_key`] returns it.
+    /// Creates the TLS client state for a connection to another node, which must authenticate with the public key
+    /// `expected`. If `expected` is `None`, any key is accepted, and [`peer_key`] tells which one the node used.
     pub(crate) fn connect(&self, expected: Option<NodeKey>) -> Result<ClientConnection, Error> {
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.library))
             .with_protocol_versions(&[&TLS13])?

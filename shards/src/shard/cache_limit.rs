@@ -18,16 +18,16 @@ use rondo_storage::StoreStats;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::MEMORY_PART_BYTES_SMALL;
 
-/// The target size of a node's caches, as a multiple of the memory headroom (the available memory beyond a reserve). If
-/// a node is alone on its machine, its memory budget of half the machine stops the caches long before they reach this
-/// target.
+/// The target size of a node's caches, as a multiple of the memory headroom (the available memory beyond a reserve). A
+/// node that is alone on its machine never reaches this target, because its memory budget of half the machine limits
+/// the caches first.
 const HEADROOM_MULTIPLE: i64 = 8;
-/// The divisor that slows the growth of the object cache. When more memory is available than the cache's current size
-/// calls for, each update of the limit grants the surplus divided by this number. Growth is slow because other nodes
+/// Slows the growth of the object cache. Each cache size requires a certain amount of available memory. If more is
+/// available, each update lets the cache grow by `1 / GROWTH_PARTS` of the surplus. Growth is slow because other nodes
 /// compete for the same memory, and because available memory is measured only at every fifth update.
 const GROWTH_PARTS: i64 = 32;
-/// The divisor that slows the shrinking of the object cache. When less memory is available than the cache's current
-/// size calls for, each update of the limit takes away the shortfall divided by this number.
+/// Slows the shrinking of the object cache. Each cache size requires a certain amount of available memory. If less is
+/// available, each update shrinks the cache by `1 / SHRINK_PARTS` of the shortfall.
 const SHRINK_PARTS: i64 = 8;
 
 #[derive(Clone, Debug)]

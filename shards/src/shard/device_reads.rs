@@ -8,7 +8,7 @@ use rondo_storage::PageRead;
 use super::reactor::{Reactor, SharedReactor};
 use crate::runtime::{QueueFull, yield_if_needed};
 
-/// Handles finished reads for as long as the shard runs.
+/// The task that passes the results of finished disk reads to the shard. It runs for as long as the shard does.
 pub(crate) async fn read_pump(reactor: SharedReactor) {
     let completions = reactor.with(|reactor| reactor.device_reader.completions());
     loop {

@@ -31,7 +31,7 @@ pub(crate) struct ExecutorParts {
     pub(crate) durable_state: Option<DurableState>,
     pub(crate) actor: ActorId,
     pub(crate) directory: PathBuf,
-    /// The disk through which the log accesses `directory`.
+    /// The file I/O handle that the write-ahead log uses for the shard's directory.
     pub(crate) disk: ThreadDisk,
     pub(crate) open: OpenShard,
     pub(crate) inbox: Inbox,
@@ -41,7 +41,7 @@ pub(crate) struct ExecutorParts {
     pub(crate) ready: Sender<ShardIndex>,
 }
 
-/// Runs a shard until it receives the stop command. Returns true if everything appended is durable.
+/// Runs a shard until it receives the stop command. Returns true if all records appended to its log are durable.
 pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     let ExecutorParts { reactor: reactor_parts, open, inbox, listeners, ready, .. } = parts;
     let (index, local) = (reactor_parts.index, &reactor_parts.local);
@@ -93,7 +93,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     is_durable
 }
 
-/// Handles the answers of the store thread until it ends.
+/// The task that passes the store thread's results to the shard. It runs until the store thread ends.
 async fn answer_pump(reactor: SharedReactor) {
     let answers = reactor.with(|reactor| reactor.store_thread.answers().clone());
     while let Ok(answer) = answers.recv_async().await {
@@ -126,7 +126,8 @@ async fn reply_pump(reactor: SharedReactor, inbox: Inbox) {
     }
 }
 
-/// Publishes a last report and closes all sockets. Called when everything is durable.
+/// Publishes the shard's final status report and closes all its sockets. Called when a stopping shard has finished
+/// writing its log.
 fn close_sockets(reactor: &SharedReactor) {
     reactor.turn(|reactor| {
         reactor.report();
@@ -138,8 +139,8 @@ fn close_sockets(reactor: &SharedReactor) {
 }
 
 impl Reactor {
-    /// Handles one batch of replies from another shard, after prefetching their data into the CPU cache. Stops early if
-    /// much output is already waiting to be sent to clients.
+    /// Passes the next few `replies` from another shard to their client connections, after prefetching their data into
+    /// the CPU cache. Stops early if much output is already waiting to be sent to clients.
     fn take_replies(&mut self, replies: &mut IntoIter<MeshReply>) {
         for (origin, reply, _) in replies.as_slice().iter().take(FETCHED_TOGETHER_MAX) {
             self.clients.prefetch_remote_call(*origin, reply);
@@ -152,7 +153,8 @@ impl Reactor {
         }
     }
 
-    /// Handles a message from another core or thread. Returns the source of a new connection, for which the caller starts a read task.
+    /// Handles a message from another shard or thread. If the message hands over a connection, returns the `Source` for
+    /// which the caller must spawn a read task.
     fn take_inbound(&mut self, inbound: Inbound) -> Option<Source> {
         match inbound {
             Inbound::Requests(requests) => {

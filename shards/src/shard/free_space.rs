@@ -1,12 +1,12 @@
 //! Monitors the free space and responsiveness of a shard's file system, from a separate thread that can afford to
 //! block.
 //!
-//! A shard stops accepting values while some space is still free: the log could fill the disk to the last block, but a
-//! full disk leaves sorted stores damaged or impossible to open. The shard accepts values again only when clearly more
+//! A shard starts to refuse puts before the disk is completely full. The log could fill the disk to the last block, but
+//! a full disk leaves sorted stores damaged or impossible to open. The shard accepts puts again only when clearly more
 //! space is free, so that its state does not flap.
 //!
-//! Each check also writes a page, which reveals a hung disk even if nothing else is being written, and verifies that
-//! the directory still exists, because open files remain writable after they are deleted.
+//! Each check also writes a page, which reveals a hung disk even if nothing else is being written. It also verifies
+//! that the directory still exists, because open files remain writable after they are deleted.
 
 use core::time::Duration;
 use std::fs::{self, File, OpenOptions};
@@ -57,8 +57,8 @@ impl Reading {
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
-    /// A number that encodes the state of the free space, as a variant of [`Room`]. The monitoring thread writes it
-    /// last, so that a reader who sees it also sees the new values of the other fields.
+    /// The current variant of [`Room`] (the state of the free space), encoded as a number. The monitoring thread writes
+    /// this field last, so a thread that reads its new value also sees the new values of the other fields.
     kind: AtomicU64,
     /// When the running file system check began, as microseconds since `started`, plus one. 0 means that no check is
     /// running.

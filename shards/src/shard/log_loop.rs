@@ -1,11 +1,12 @@
-//! Runs the tasks of the write-ahead log writer and reports their results to the shard.
+//! Performs the disk operations that a shard requests for its write-ahead log, and reports their results to the shard.
 
 use rondo_driver::{LogDone, ShardLog};
 
 use crate::runtime::ThreadDisk;
 use crate::shard::reactor::{Reactor, SharedReactor};
 
-/// Performs the shard's log tasks until the shard stops. Returns true if all appended records are durable.
+/// Performs the disk operations of the shard's write-ahead log, one at a time, until the shard stops. Returns true if
+/// all appended records are durable.
 pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDisk>) -> bool {
     let notify = reactor.with(|reactor| reactor.log_notify.clone());
     loop {

@@ -1,4 +1,5 @@
-//! Logs data losses, and repairs from replicas that were themselves incomplete.
+//! Logs two kinds of events: a shard has lost data, or a shard was repaired from replicas that were missing data
+//! themselves.
 
 use rondo_protocol::ShardCore;
 use rondo_protocol::node::ShardIndex;
@@ -11,8 +12,8 @@ use crate::limits::WOUNDED_VNODES_NAMED_MAX;
 pub(crate) struct Losses {
     wounds: usize,
     losses: usize,
-    /// Two readings of the counter of repairs from replicas that were missing data themselves: its value at the last
-    /// check, and the value last logged. A new value is logged only after it has stopped changing.
+    /// Two values of a counter: the value at the last check, and the value last logged. The counter counts repairs from
+    /// replicas that were missing data themselves. A new value is logged only after the counter has stopped changing.
     uncertain: (u64, u64),
 }
 
@@ -61,7 +62,8 @@ impl Losses {
     }
 }
 
-/// Formats a list of virtual nodes for the log: the first numbers, and the count of the rest.
+/// Formats a list of virtual node numbers for a log line. A long list is truncated, and ends with the count of the
+/// omitted ones.
 fn in_words(vnodes: impl ExactSizeIterator<Item = VNode>) -> String {
     let rest = vnodes.len().saturating_sub(WOUNDED_VNODES_NAMED_MAX);
     let named: Vec<String> = vnodes.take(WOUNDED_VNODES_NAMED_MAX).map(|vnode| vnode.0.to_string()).collect();

@@ -61,14 +61,15 @@ impl fmt::Debug for ShardTask {
     }
 }
 
-/// How long the sender of a task waits while the inbox is full. After that the task is dropped.
+/// How long to wait when sending a closure to a shard whose inbox is full. If the wait ends first, the closure is
+/// dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WaitForRoom {
     /// Do not wait. For executors, which must not block.
     No,
     /// Wait up to [`TELL_LIMIT`].
     Briefly,
-    /// Wait for as long as the receiving shard is running. Used for tasks that the sender does not retry.
+    /// Wait for as long as the receiving shard is running. Used when the sender would not send a dropped closure again.
     Always,
 }
 
@@ -91,8 +92,8 @@ pub(crate) struct Inbox {
     pub(crate) replies: Receiver<Vec<MeshReply>>,
 }
 
-/// The sending ends of the inboxes of all shards on this node. It also holds the batches of messages collected for them
-/// in the current turn of the event loop.
+/// The sending ends of the inboxes of all shards on this node. Messages for each shard are collected here during a turn
+/// of the event loop, and then sent as a batch.
 #[derive(Debug)]
 pub(crate) struct Mesh {
     routes: Vec<Route>,

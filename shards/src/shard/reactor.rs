@@ -69,7 +69,7 @@ pub(crate) struct Reactor {
     pub(crate) now: Now,
     pub(crate) ticks: Ticks,
     is_in_turn: bool,
-    /// Wakes `turn_loop`, the task that ends the current turn of the event loop.
+    /// Wakes the task `turn_loop`, which ends the current turn (iteration) of the event loop and flushes its output.
     turn_notify: Rc<Notify>,
     /// Bytes received in the current turn of the event loop.
     pub(crate) received: usize,
@@ -90,7 +90,8 @@ pub(crate) struct Reactor {
     pub(crate) calls: WaitingThreads<CallOutcome>,
     /// The channel to the thread that persists the topology.
     tasks: Sender<TopologyTask>,
-    /// The next task for the log writer, which is woken through `log_notify`.
+    /// The next disk operation for the write-ahead log, such as writing a batch. `log_notify` wakes the task that
+    /// performs it.
     pub(crate) log_task: Option<LogTask>,
     pub(crate) log_notify: Rc<Notify>,
     /// True during a call into the driver (the shard's I/O-free logic). A panic during such a call terminates the whole
@@ -155,8 +156,8 @@ impl SharedReactor {
     }
 }
 
-/// The task that ends each turn of the event loop. Tasks run in the order in which they were woken, so this one runs
-/// after all tasks that had input when the turn began.
+/// The task that ends each turn (iteration) of the event loop and flushes its output. It is woken when a turn begins.
+/// Tasks run in the order in which they were woken, so it runs after all tasks that had input at that moment.
 pub(crate) async fn turn_loop(reactor: SharedReactor) {
     let notify = reactor.with(|reactor| Rc::clone(&reactor.turn_notify));
     loop {
@@ -237,8 +238,8 @@ impl Reactor {
     /// Ends the current turn of the event loop early if the turn has accumulated too much input or output. Must be
     /// called after each input.
     ///
-    /// A longer turn would gain nothing from batching, and would delay the replies to the first clients. It could also
-    /// overflow a peer's send buffer, in which case messages are dropped.
+    /// A longer turn would not make batching more efficient, and would delay the replies to the clients served first.
+    /// It could also overflow a peer's send buffer, in which case messages are dropped.
     pub(crate) fn end_turn_if_full(&mut self) {
         if TURN_BYTES_MAX <= self.received
             || TURN_REQUESTS_MAX <= self.begun
@@ -291,8 +292,8 @@ impl Reactor {
         self.drive(|driver, now, out| driver.handle(now, event, out));
     }
 
-    /// Adds a request for one of this shard's keys to the current batch, whether it arrived on this core or was
-    /// forwarded by another. The caller must call [`Reactor::admit_gathered`] afterwards.
+    /// Adds a request for one of this shard's keys to a batch. The request can come from one of this shard's clients or
+    /// from another shard. The caller must later call [`Reactor::admit_gathered`] to process the batch.
     #[inline]
     pub(crate) fn gather(&mut self, request: ClientRequest) {
         self.gathered.push(request);

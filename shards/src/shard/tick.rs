@@ -1,8 +1,8 @@
-//! The shard's coarse clock.
+//! The shard's periodic timer.
 //!
-//! One check every few milliseconds, a *tick*, replaces a timer per request. It covers request deadlines, link
-//! liveness, slow connections, commands to drain or stop, and the periodic reports. An idle shard skips ticks until the
-//! next one has something to do.
+//! Instead of a timer per request, the shard runs one check every few milliseconds, called a *tick*. A tick handles
+//! request deadlines, link liveness, slow connections, commands to drain or stop, and the periodic reports. An idle
+//! shard skips the ticks that would have nothing to do.
 
 use core::time::Duration;
 use std::rc::Rc;
@@ -39,7 +39,8 @@ pub(crate) struct Ticks {
     last_part: Instant,
     last_slow: Instant,
     is_cache_shrinking: bool,
-    /// The interruptible sleep in which an idle shard skips ticks. Any input ends it.
+    /// The sleep with which an idle shard skips ticks (its periodic checks). Any input to the shard ends the sleep
+    /// early.
     pub(crate) rest: Rc<Rest>,
 }
 
@@ -49,7 +50,7 @@ impl Ticks {
         self.due = Some(now + idle_time.max(TICK_INTERVAL));
     }
 
-    /// True if a tick at `now` shows that the executor was stalled.
+    /// True if a periodic tick that runs at `now` is so late that the executor must have been stalled.
     fn is_late(&self, now: Instant) -> bool {
         self.due.is_some_and(|due| STALL < now - due)
     }
@@ -72,7 +73,7 @@ pub(crate) async fn tick_loop(reactor: SharedReactor) {
 }
 
 impl Reactor {
-    /// Handles one tick.
+    /// Runs the shard's periodic checks, such as those of request deadlines, once.
     pub(crate) fn tick(&mut self) {
         let now = self.now.instant;
         self.watch.tick(now);
@@ -127,8 +128,8 @@ impl Reactor {
         (self.driver.next_tick(self.now) - self.now.instant).min(longest)
     }
 
-    /// Follows a command to drain or stop. Commands arrive through shared state, not as messages, so none is lost in a
-    /// full inbox.
+    /// Carries out the node's command to drain or stop this shard. Commands arrive through shared state instead of as
+    /// messages, so a full inbox cannot lose one.
     fn obey(&mut self, ordered: ShardPhase) {
         if ordered <= self.driver.phase() {
             return;

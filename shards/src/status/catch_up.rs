@@ -7,14 +7,15 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::stats::Stats;
 use rondo_protocol::wire::SyncState;
 
-/// How long after startup an unreachable replica still counts as one that this shard has to catch up with. Links need a
-/// moment to open, and without this grace period a waiting client could be told too early that the node is in sync.
+/// For this long after startup, a shard counts as behind a replica even if that replica is unreachable. Afterwards,
+/// unreachable replicas are left out. Links need a moment to open, so without this grace period a waiting client could
+/// be told too early that the node is in sync.
 const REACH_KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CatchUp {
     /// The time at which the number of pending comparisons with other replicas last increased. The field `whole` holds
-    /// that number as it was then.
+    /// the number of comparisons that were pending at that time.
     since: Instant,
     whole: u64,
     left: u64,

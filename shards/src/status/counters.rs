@@ -35,9 +35,9 @@ pub struct IoCounters {
     pub link_reconnects: u64,
     /// Bytes of gossip sent.
     pub gossip_bytes: u64,
-    /// Times a shard of a peer was suspected because of its silence.
+    /// The number of times that a peer's shard was suspected of failure because nothing was received from it.
     pub peers_silent: u64,
-    /// How often a peer's shard became impossible to connect to, or its link broke.
+    /// The number of times that a link to a peer's shard broke, or that such a shard became unreachable.
     pub peers_lost: u64,
     /// The number of times that the shard's periodic tick ran more than 100 ms late, which means that the executor was
     /// stalled.

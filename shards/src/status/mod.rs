@@ -24,7 +24,8 @@ use serde::{Serialize, Serializer};
 use crate::security::anonymous_clients::AnonymousClient;
 use watch::ShardReport;
 
-/// The status of a node, as of the last reports of its shards (at most a quarter of a second old while they tick).
+/// The status of a node, built from the latest report of each shard. A report is at most a quarter of a second old,
+/// unless its shard is stalled.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
     pub name: String,
@@ -42,7 +43,7 @@ pub struct NodeStatus {
     pub redis_listen: Option<SocketAddr>,
     /// The address advertised to clients.
     pub advertised: String,
-    /// During a ring change, the members that already hold all data that the next ring assigns to them.
+    /// During a ring change, the members that already hold all the data that the new ring assigns to them.
     pub complete: Vec<NodeId>,
     /// The cluster as this node knows it.
     pub view: Arc<ClusterView>,
@@ -54,8 +55,8 @@ pub struct NodeStatus {
     pub troubles: Troubles,
     /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
-    /// The members that are delaying the expiry of old tombstones (a *sweep*), and for how long. A member delays it by
-    /// being unreachable, or by not having compared all its data with the other replicas.
+    /// The members that are delaying a *sweep* (the expiry of old tombstones), each with the length of the delay. A
+    /// member delays a sweep while it is unreachable, or until it has compared all its data with the other replicas.
     pub sweep_blockers: Vec<(String, Duration)>,
     /// Upper bound of the node's memory, in bytes.
     pub memory_bound: u64,
@@ -139,7 +140,7 @@ pub struct StoreStatus {
     pub unencrypted_bytes: u64,
     /// The number of run files that hold the objects of the sorted store.
     pub runs: u64,
-    /// Whether the index of the sorted store is complete. Until then reads take longer.
+    /// True once the sparse index of every run (sorted file) has been loaded or built. Until then, reads take longer.
     pub is_indexed: bool,
 }
 
@@ -149,7 +150,8 @@ pub struct LinkStatus {
     #[serde(serialize_with = "as_text")]
     pub node: NodeId,
     pub shard: u16,
-    /// True if the link is open, or is not needed now and has no known problem.
+    /// True if the link is open. Also true for a link that is closed only because it is not needed, and has no known
+    /// problem.
     pub is_up: bool,
     pub is_open: bool,
     pub reconnects: u64,
@@ -211,8 +213,8 @@ pub struct MemberSaid {
     pub in_flight: u32,
     /// The number of virtual nodes in which the member has lost data.
     pub wounded_vnodes: u32,
-    /// The number of anti-entropy comparisons that the member is behind on. It must compare each group of keys with
-    /// each other replica after a restart, or after either side was unreachable.
+    /// The number of anti-entropy comparisons that the member still has to make. One is due for each group of keys and
+    /// each other replica of that group. It becomes due after a restart, or after either replica was unreachable.
     pub pairs_behind: u32,
     /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,

@@ -1,4 +1,5 @@
-//! The state of the node as reported to Redis clients. The first shard gathers it, and the others read its report.
+//! The state of the node as reported to Redis clients. Shard 0 collects this state, and the other shards copy it from
+//! the status report of shard 0.
 
 use std::sync::Arc;
 

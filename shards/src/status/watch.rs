@@ -114,8 +114,8 @@ impl ShardWatch {
         Instant(self.ticked_at.load(Ordering::Relaxed))
     }
 
-    /// Orders the shard to drain or to stop. The shard polls this at each tick, so that a full inbox cannot lose the
-    /// command.
+    /// Commands the shard to drain or to stop. The command is stored in shared state that the shard checks
+    /// periodically, so a full inbox cannot lose it.
     pub(crate) fn order(&self, phase: ShardPhase) {
         self.ordered.fetch_max(phase as u8, Ordering::Release);
     }
@@ -169,7 +169,7 @@ impl ShardWatch {
         Troubles(self.troubles.load(Ordering::Relaxed)).and(silent.into_iter().collect())
     }
 
-    /// Records that the shard refuses new requests, so that its count of unanswered requests can only fall.
+    /// Records that the shard is draining: it refuses new requests, so its count of unanswered requests can only fall.
     pub(crate) fn set_draining(&self) {
         self.is_draining.store(true, Ordering::Release);
     }

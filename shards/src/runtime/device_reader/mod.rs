@@ -152,8 +152,9 @@ impl<T> DeviceReader<T> {
         self.queued.len() + self.in_flight.len()
     }
 
-    /// Starts as many queued reads as the limits allow, with at most one system call. Call it at the end of every event
-    /// loop turn, even one that only called [`DeviceReader::completed`].
+    /// Starts queued disk reads, up to the limits on the number and total size of reads in flight. Makes at most one
+    /// system call. Call it at the end of every event loop turn, even if the turn queued no read and only called
+    /// [`DeviceReader::completed`].
     pub(crate) fn submit(&mut self) {
         if self.unfinished() == 0 {
             return;
@@ -174,10 +175,11 @@ impl<T> DeviceReader<T> {
         }
     }
 
-    /// Calls `take` for each read that has completed. Needs no system call.
+    /// Calls `take` with the tag and the result of each read that has completed. Needs no system call.
     ///
-    /// A read returns fewer bytes than requested only at the end of the file. The reader drops its file handle before
-    /// calling `take`, so a caller that keeps a handle in the tag controls which thread closes the file.
+    /// A read returns fewer bytes than requested only at the end of the file. The reader drops its own file handle
+    /// before it calls `take`. A caller can therefore control which thread closes the file, by keeping a second handle
+    /// in the tag.
     pub(crate) fn completed(&mut self, mut take: impl FnMut(T, io::Result<&mut [u8]>)) {
         while let Some(Finished { read, bytes_wanted, mut buffer, outcome }) = self.next_finished() {
             self.bytes_in_flight -= bytes_wanted;

@@ -65,7 +65,7 @@ impl Ring {
         }
     }
 
-    /// Wakes the task that waits for completions, if there are any.
+    /// If any disk read has completed, wakes the task that collects the results.
     pub(in crate::runtime) fn announce_completed(&self) {
         if self.reads.borrow_mut().has_completed() {
             self.completions.announce();

@@ -71,7 +71,8 @@ impl Transfer {
         (self.file.as_fd(), self.offset + self.bytes_read as u64, target)
     }
 
-    /// Advances the transfer with the result of one read call, and returns whether it is finished.
+    /// Updates this disk read with the result of one read system call. The returned value tells whether the read is
+    /// finished or must be submitted again.
     pub(super) fn advance(mut self, answer: Result<usize, Errno>) -> Progress {
         let outcome = match answer {
             Ok(bytes) => {
