@@ -54,8 +54,8 @@ pub enum BulkChange {
 }
 
 impl RangeExport {
-    /// Reads the requested page of records. After a read error, it returns an empty page that is marked as the last
-    /// one. The damage is not missed: the replicas compare their data after every bulk transfer, and that comparison
+    /// Reads the requested page of records. After a read error, returns an empty page that is marked as the last one.
+    /// The damage is still detected, because the replicas compare their data after every bulk transfer. That comparison
     /// reports the range as lost.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
         let keep = |token: u128, routed: &[u8]| {

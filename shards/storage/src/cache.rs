@@ -17,8 +17,8 @@ use quick_cache::{Equivalent, OptionsBuilder, Weighter};
 use std::sync::Arc;
 
 /// The memory overhead of a cache entry beyond its key and object, in bytes. It covers the entry's slot in a slab, its
-/// list links, its slot in the hash index, and the headers of two allocations. Slots count twice, because the slab may
-/// be half empty.
+/// list links, its slot in the hash index, and the headers of two allocations. The slots are counted twice, because the
+/// slab may be half empty.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 
 /// The number of equal slices (*stripes*) into which the cache divides the token space. For each stripe, a flag tells
@@ -106,8 +106,8 @@ impl Weighter<Key, Known> for Charge {
 
 type Segment = Cache<Key, Known, Charge, RandomState>;
 
-/// A cache segment's capacity divided by this number is the size of its probation queue, which holds the entries not
-/// read since their insertion.
+/// The probation queue of a cache segment takes `1 / PROBATION_PARTS` of the segment's capacity. That queue holds the
+/// entries that have not been read since their insertion.
 ///
 /// Segment capacities are kept at multiples of this number. Otherwise rounding errors would add up, because
 /// `quick_cache` recomputes the queue's share whenever the capacity changes.
@@ -124,7 +124,8 @@ pub(crate) struct ObjectCache {
     discarded: Vec<Segment>,
     /// The number of entries inserted minus those explicitly removed; used to count evictions.
     admitted: u64,
-    /// For each stripe (token range), true if the cache might hold entries for absent keys in it.
+    /// One flag for each stripe (a slice of the token space). It is true if the cache might hold negative entries in
+    /// that stripe, that is, entries that record that a key does not exist.
     absences: Box<[bool; STRIPES]>,
 }
 
@@ -208,8 +209,8 @@ impl ObjectCache {
         is_above
     }
 
-    /// Removes the entries for absent keys in `ranges`, which must be sorted. This scans the whole cache, but is
-    /// skipped if the ranges cannot contain such entries.
+    /// Removes the negative entries (those that record that a key does not exist) in the token `ranges`, which must be
+    /// sorted. This scans the whole cache, unless the ranges are known to have no negative entries.
     pub(crate) fn forget_absences(&mut self, ranges: &[(u128, u128)]) {
         let stripes = |&(first, last): &(u128, u128)| stripe_of(first)..=stripe_of(last);
         if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {

@@ -17,8 +17,8 @@ use serde::de::DeserializeOwned;
 pub(crate) struct CheckedJson {
     pub(crate) name: &'static str,
     pub(crate) version: u16,
-    /// The format version to write in a directory with encrypted files, if it differs from `version`. It makes older
-    /// programs without encryption support refuse the file, because they do not know that version.
+    /// The format version to write in a directory with encrypted files, if it differs from `version`. Older programs
+    /// without encryption support do not know this version, so they refuse the file.
     pub(crate) encrypted: Option<u16>,
     /// Earlier versions that are still read.
     pub(crate) earlier: &'static [u16],

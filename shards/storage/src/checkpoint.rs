@@ -1,7 +1,8 @@
 //! The steps of a checkpoint, from the frozen memtable to the removal of old log segments.
 //!
-//! The memtable is frozen and then written to the sorted store, off the store thread. After that, the manifest is
-//! replaced and old log segments are removed. Finally, `checkpointed` notifies the shard's store.
+//! The memtable is frozen and then written to the sorted store, on a thread other than the store thread. After that,
+//! the manifest is replaced and old log segments are removed. Finally, a call of `ShardStore::checkpointed` records
+//! that the checkpoint is complete.
 //!
 //! ```text
 //! freeze ──► SortedStore::checkpoint, beside the store thread ──► finish_checkpoint: manifest, removal of old segments
@@ -50,8 +51,8 @@ pub async fn finish_checkpoint<D: Disk>(
     Ok(())
 }
 
-/// Records the end of the log in the manifest when a shard stops cleanly, after its last batch. A later truncation of
-/// the log is then detected as damage, and not mistaken for a torn write.
+/// Records the log's end position in the manifest. Call it when a shard stops cleanly, after its last batch is written.
+/// If the log is later found to be shorter, recovery then reports damage instead of assuming a torn write.
 pub async fn seal_log<D: Disk>(writer: &WalWriter<D>, manifest: &mut Manifest) -> Result<(), StorageError> {
     let next = Manifest { end: writer.last_lsn(), is_sealed: true, ..manifest.clone() };
     next.write(writer.disk()).await?;

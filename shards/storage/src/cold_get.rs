@@ -87,8 +87,9 @@ pub struct ColdGet {
     pub read: ColdRead,
     /// The snapshot of the store's runs, taken when the get began.
     pub(crate) view: KeyFilter,
-    /// The index of the run (sorted file) that is being read, in the oldest-first list of runs that cover the key's
-    /// token. The search goes from newest to oldest, so runs with lower indexes have yet to be searched.
+    /// The position of the run (sorted file) that is being read, among the runs that cover the key's token. Position 0
+    /// is the oldest run. The search goes from newest to oldest, so the runs at lower positions have yet to be
+    /// searched.
     height: usize,
     window: Range<u64>,
 }

@@ -8,7 +8,8 @@
 //!    │ ╲──an error──► failing ──the retried batch succeeds──► writable
 //!    ╰──a read, write or sync hangs──► stalled ──it completes──► the previous condition
 //! ```
-//! This module is pure: time and free space are arguments. The shard performs the retries and notifies the core.
+//! This module is pure: time and free space are arguments. The shard performs the retries, and tells the protocol
+//! state machine which writes are accepted.
 
 use crate::error::DiskTrouble;
 use crate::limits::{
@@ -125,8 +126,8 @@ pub struct DiskHealth {
     probed_since: Option<Moment>,
     /// Since when reads have been in progress without any of them completing.
     read_since: Option<Moment>,
-    /// The earliest time to refill the log's reserved disk space. The delay grows while each refill is followed by
-    /// another failure, as on a disk that reports free space but has none.
+    /// The earliest time at which to reallocate the disk space that the log reserves for a full disk. The delay grows
+    /// each time a write fails again after such a refill. That happens on a disk that reports free space but has none.
     refill_at: Moment,
     refill_after: Duration,
     retry_at: Moment,
@@ -172,8 +173,9 @@ impl DiskHealth {
         self.probed_since = since;
     }
 
-    /// Sets since when no read in progress has completed. A write that needs the stored object waits for its read, so
-    /// a hung disk may never receive a write.
+    /// Sets the time since which disk reads have been in progress without any of them completing. Reads are tracked
+    /// because some writes must first read the stored object. On a hung disk, that read blocks, and the write that
+    /// would reveal the hang is never issued.
     pub fn reading(&mut self, since: Option<Moment>) {
         self.read_since = since;
     }
@@ -235,8 +237,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records that the log has freed disk space. `has_lent` is true if the space may have come from the log's reserve
-    /// (space preallocated for a full disk), which must then be refilled.
+    /// Records that the log has freed disk space. `has_lent` is true if some of it may have come from the log's
+    /// reserve, the space preallocated for a full disk. The reserve must then be refilled later.
     pub fn gave_room(&mut self, has_lent: bool) {
         self.busy_since = None;
         self.owes_reserve |= has_lent;
@@ -272,7 +274,8 @@ impl DiskHealth {
         self.condition == DiskCondition::Full || matches!(self.refusal, Some((DiskTrouble::NoSpace, _)))
     }
 
-    /// True if a write can be attempted now: either none has failed, or the retry delay has passed.
+    /// True if a write can be attempted now: either the last write did not fail, or the delay before its retry has
+    /// passed.
     pub fn may_try(&self, now: Moment) -> bool {
         self.refusal.is_none() || self.retry_at <= now
     }
@@ -287,8 +290,8 @@ impl DiskHealth {
         self.room == Room::Unknown || (!self.room.is_little() && self.room.free_bytes() >= REFILL_FREE_BYTES)
     }
 
-    /// Returns the next time at which `look` must be called even without an event, because a write could have stalled
-    /// or a retry is due.
+    /// Returns the next time at which `look` must be called even if nothing else happens. That is when an operation in
+    /// progress would count as stalled, or when a retry is due.
     pub fn next_look(&self, now: Moment) -> Option<Moment> {
         let stalled_at = self.waiting_since().map(|since| since + DISK_STALLED_AFTER).filter(|at| now < *at);
         let refill_at = self.retry_at.max(self.refill_at);
@@ -297,16 +300,16 @@ impl DiskHealth {
         stalled_at.or(retry_at).or(refill_at).map(|at| at.max(now))
     }
 
-    /// True if there is enough disk space to start a checkpoint of about `bytes` bytes. A checkpoint that runs out of
-    /// space temporarily deprives the log of it, and has to be repeated.
+    /// True if there is enough disk space to start a checkpoint of about `bytes` bytes. A checkpoint that fills the
+    /// disk leaves the log without space for a while, and then has to be repeated.
     pub fn may_checkpoint(&self, bytes: u64) -> bool {
         self.condition != DiskCondition::Full
             || self.room == Room::Unknown
             || bytes + CHECKPOINT_ROOM_BYTES <= self.room.free_bytes()
     }
 
-    /// True if the disk is so full that the log must give up part of its reserved space. Otherwise there is no space
-    /// for the small files that a checkpoint must write before it can free more.
+    /// True if the disk is so full that the log must release part of its reserved space. A checkpoint could free more
+    /// space, but it first has to write a few small files, which would not fit otherwise.
     pub fn needs_reserve_for_relief(&self) -> bool {
         self.condition == DiskCondition::Full
             && self.room != Room::Unknown

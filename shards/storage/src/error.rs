@@ -62,7 +62,8 @@ pub enum StorageError {
         path: String,
         source: io::Error,
     },
-    /// An earlier write did not complete, so the content of the file is uncertain. Only a restart with recovery helps.
+    /// An earlier write did not complete, so the content of the file is uncertain. Writes fail until the node is
+    /// restarted and recovers its log.
     #[error("the write-ahead log is closed after an earlier failure ({first}); restart the node")]
     Poisoned { first: String },
     /// A file is corrupt. Nothing was changed or dropped.
@@ -75,7 +76,8 @@ pub enum StorageError {
         /// Advice for the operator.
         remedy: &'static str,
     },
-    /// A file was written by a newer version, another shard, or for another engine.
+    /// A file does not belong to this store: it was written by a newer version, by another shard, or for another
+    /// storage engine.
     #[error("{path}: {what}")]
     Foreign {
         /// The file, relative to the shard's directory.
@@ -124,7 +126,8 @@ pub enum DirectoryError {
         path: PathBuf,
         source: io::Error,
     },
-    /// The directory is not available yet, so a retry can succeed. The message says what else the operator can do.
+    /// The directory is not available yet, so a retry can succeed. The message tells the operator what to do other than
+    /// waiting.
     #[error("{0}")]
     Unavailable(String),
     /// Another process is using the directory.
@@ -207,7 +210,7 @@ impl DirectoryError {
     }
 }
 
-/// Makes the names in a directory durable.
+/// Syncs a directory, so that the creation, renaming and removal of its files are durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), DirectoryError> {
     File::open(path).and_then(|directory| directory.sync_all()).map_err(DirectoryError::io("sync", path))
 }

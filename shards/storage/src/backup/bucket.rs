@@ -1,8 +1,9 @@
-//! The interface to object storage, and an adapter that presents objects as files. Such a file can be read at any
-//! offset, or written once.
+//! The interface to object storage, and an adapter that presents objects as files. An existing object can be read at
+//! any offset. A new object can be written only once.
 //!
 //! The writer of a run (sorted file) skips the file's first page and fills it in last. A multipart upload therefore
-//! keeps two parts in memory: the first part, until the file is finished, and the part that is being filled.
+//! keeps two parts in memory: the part that is being filled, and the first part, which is sent only when the file is
+//! finished.
 
 use crate::disk::RawFile;
 use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
@@ -67,8 +68,8 @@ enum Mode {
 #[derive(Default)]
 struct Parts {
     first: Vec<u8>,
-    /// The buffer of the multipart upload's current part, whose index is `last_index`. It is unused during part 0,
-    /// which is buffered in `first`.
+    /// The buffer for the part of the multipart upload that is being filled; `last_index` is the index of that part.
+    /// Part 0 does not use this buffer, because it is kept in `first`.
     last: Vec<u8>,
     last_index: usize,
     upload: Option<Box<dyn MultipartUpload>>,

@@ -16,7 +16,8 @@ use std::sync::Arc;
 pub struct Chain {
     pub(super) repository: Repository,
     links: Vec<BackupManifest>,
-    /// For each backup in `links`, which cluster key it is encrypted under.
+    /// For each backup in the chain, the cluster key under which that backup is encrypted. The order is that of
+    /// `links`.
     keys: Vec<Wrapped>,
 }
 
@@ -60,9 +61,9 @@ impl Chain {
         self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Checks whether a new incremental backup can build on this chain of backups. Returns the reason if it should not,
-    /// and `None` if it can. In a chain with many files, only a sample of the files is verified; `seed` selects the
-    /// sample.
+    /// Checks whether a new incremental backup can build on this chain of backups. Returns `None` if it can, and
+    /// otherwise the reason against it. In a chain with many files, only a sample of the files is verified; `seed`
+    /// selects the sample.
     ///
     /// # Errors
     /// The backup directory or bucket cannot currently be read.
@@ -132,7 +133,8 @@ fn unusable(id: &str, what: &str) -> BackupError {
     BackupError::unfit(format!("backup {id} cannot be used: {what}"))
 }
 
-/// Checks that `child` begins where `parent` ends.
+/// Checks that `child` is a valid increment of `parent`: both cover the same node and keyspaces, and each shard of
+/// `child` begins at the log position where it ends in `parent`.
 pub(super) fn check_link(parent: &BackupManifest, child: &BackupManifest) -> Result<(), BackupError> {
     let refuse = |what: String| Err(unusable(&child.id, &what));
     let face = |of: &BackupManifest| (of.cluster.clone(), of.node.clone(), of.vnode_bits, of.shards.len());

@@ -35,14 +35,16 @@ impl ShardSnapshot {
     }
 }
 
-/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. A record is copied if the
-/// earlier backups in `parents` lack it and its routed key (the key prefixed with its keyspace) begins with `prefix`.
+/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. A record is copied only if
+/// its routed key (the key prefixed with its keyspace) begins with `prefix`. Records that the earlier backups in
+/// `parents` already contain are skipped.
 ///
-/// `part` holds the shard's manifest entry as far as it is known in advance, including the ranges in which the shard
-/// has lost data. A record is omitted if a newer version of it may have been lost in such a range.
+/// `part` is the shard's entry in the backup manifest, with the fields that are known before the copy. It includes the
+/// ranges in which the shard has lost data. A record in such a range is omitted if a newer version of it may have been
+/// lost.
 ///
-/// If `parents` contain a key that the shard has since deleted and whose tombstone it has purged, the backup records
-/// the key as removed.
+/// A key in `parents` can be missing from the snapshot, because the shard has deleted it and purged its tombstone. The
+/// backup records such a key as removed.
 pub fn copy_shard(
     snapshot: &ShardSnapshot,
     part: ShardPart,
@@ -130,7 +132,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
 struct Known<D: RunDisk> {
     merged: Merged<D>,
     next: Option<Newest>,
-    /// The parent backups' entry for the most recently visited key.
+    /// The record that the parent backups hold for the most recently visited key, if any.
     same: Option<Newest>,
 }
 
@@ -148,8 +150,9 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parent backups already contain `record`. Comparing LSNs is not enough: all objects that repair has
-    /// imported in bulk have LSN 0, and an unfinished parent can lack records of any LSN.
+    /// True if the parent backups already contain `record`. Comparing log sequence numbers (LSNs) is not enough, for
+    /// two reasons. All objects that repair has imported in bulk have LSN 0. And an interrupted parent backup can lack
+    /// records of any LSN.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self
@@ -173,7 +176,8 @@ struct Files<'a, D: RunDisk> {
 }
 
 impl<D: RunDisk> Files<'_, D> {
-    /// Appends the record of `key` by calling `write`.
+    /// Appends the record of `key` to the current run file, starting a new file if needed. `write` writes the record to
+    /// the file's writer.
     fn append(
         &mut self,
         key: &[u8],

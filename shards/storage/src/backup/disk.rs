@@ -31,8 +31,8 @@ impl BackupDisk {
         BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded: Arc::default() }
     }
 
-    /// Takes the length and CRC-32C that were computed while the file `name` was uploaded, which saves downloading it.
-    /// `None` if the file was not uploaded.
+    /// Removes and returns the length and CRC-32C that were computed during the upload of the file `name`. The caller
+    /// then need not download the file to compute them. Returns `None` if the file was not uploaded.
     pub(super) fn take_checksum(&self, name: &str) -> Option<(u64, u32)> {
         self.uploaded.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
     }

@@ -36,7 +36,8 @@ impl BackupError {
         DirectoryError::Unfit(what).into()
     }
 
-    /// Converts an error from reading `path`, a file of a parent backup.
+    /// Converts an I/O error from reading `path`, a file of a parent backup. A missing, corrupt or unreadable file
+    /// results in `BackupError::Parent`.
     pub(super) fn of_parent(path: &Path, error: io::Error) -> BackupError {
         BackupError::io("read", path)(error).damage().map_or_else(|error| error, BackupError::Parent)
     }
@@ -46,7 +47,8 @@ impl BackupError {
         matches!(self, BackupError::Directory(DirectoryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Describes the damage if a file is missing, corrupt or unreadable from its disk.
+    /// If this error means that a file is missing, corrupt or unreadable from its disk, returns a description of that
+    /// damage.
     ///
     /// # Errors
     /// Returns any other error unchanged.

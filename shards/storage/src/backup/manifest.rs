@@ -15,7 +15,7 @@ const FORMAT: CheckedJson = CheckedJson::new("backup", 3);
 pub struct BackupManifest {
     /// The name of the backup: the time in UTC, then the node. Names sort by time.
     pub id: String,
-    /// The parent, if this is an incremental backup.
+    /// The ID of the backup that this one builds on, if this is an incremental backup.
     pub parent: Option<String>,
     /// The start time, in seconds since 1970.
     pub created_unix: u64,
@@ -43,7 +43,7 @@ pub struct BackupCoverage {
     /// The name of the cluster-wide backup that this backup belongs to, if any. The name is the time at which that
     /// backup was requested.
     pub common: Option<String>,
-    /// The epoch of the cluster.
+    /// The epoch of the cluster's topology.
     pub epoch: u64,
     /// The members, sorted by name.
     pub members: Vec<CoverMember>,
@@ -89,8 +89,8 @@ pub struct CoverKeyspace {
 }
 
 /// The name of a fake keyspace entry in the manifest; no real keyspace has this name. The entry's policy field holds
-/// the [`BackupCoverage`] (the topology at backup time) as JSON. A field of its own is not possible, because the earliest
-/// readers of manifest version 3 reject unknown fields.
+/// the [`BackupCoverage`] (the topology at backup time) as JSON. The manifest cannot have a separate field for this
+/// data, because the earliest readers of manifest version 3 reject unknown fields.
 const COVER: &str = "";
 
 /// A keyspace and its conflict policy.
@@ -109,12 +109,12 @@ pub struct ShardPart {
     /// A random ID that identifies the history of the shard's write-ahead log. Log sequence numbers (LSNs) are
     /// comparable only if they have the same lineage ID.
     pub lineage: u64,
-    /// The last LSN that the backup and its parents cover.
+    /// The last log sequence number (LSN) of this shard that the backup and its parents cover.
     pub upto: u64,
     /// The LSN after which this backup begins: 0 for a full backup, the parent's `upto` for an incremental one.
     pub after: u64,
-    /// An upper bound on the timestamps that the shard's hybrid logical clock had issued. The shard writes such bounds
-    /// to its log, and this is the largest one up to the sequence number `upto`.
+    /// An upper bound on the timestamps that the shard's hybrid logical clock had issued. The shard records such bounds
+    /// in its log. This is the largest bound in the log records up to the sequence number `upto`.
     pub hlc_bound: u64,
     /// The shard's run files, in ring order.
     pub runs: Vec<RunFile>,
@@ -164,7 +164,8 @@ impl BackupManifest {
         self.runs().map(|file| file.bytes).sum()
     }
 
-    /// Describes the data of the node that is missing from the backup.
+    /// Returns messages that describe which of the node's data is missing from the backup: unreadable objects and lost
+    /// token ranges.
     pub fn losses(&self) -> Vec<String> {
         let of_shard = |part: &ShardPart| {
             let is_object = |wound: &&Wound| wound.from == wound.to && wound.cause == WoundCause::StoreRot;
@@ -179,8 +180,8 @@ impl BackupManifest {
         self.shards.iter().flat_map(of_shard).collect()
     }
 
-    /// True if the backup was interrupted. Its only use is as the parent of the next backup, which then copies just the
-    /// missing records.
+    /// True if the backup was interrupted. Such a backup can only serve as the parent of the next backup, which then
+    /// copies just the missing records.
     pub fn is_unfinished(&self) -> bool {
         self.cover.as_ref().is_some_and(|cover| cover.is_unfinished)
     }

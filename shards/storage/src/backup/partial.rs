@@ -1,8 +1,10 @@
 //! A backup that is being written.
 //!
-//! In a directory, the backup is named `ID.partial` until it is complete. A bucket has no rename, so there the final
-//! manifest is written last. After each finished file, a manifest marked as unfinished lists the files written so far.
-//! The next backup can use that as its parent, and copy only the missing records.
+//! In a directory, the backup is named `ID.partial` until it is complete. A bucket cannot rename objects, so there the
+//! final manifest, written last, marks the backup as complete.
+//!
+//! A backup in a bucket can also be resumed. After each finished file, a manifest marked as unfinished lists the files
+//! written so far. The next backup can use the interrupted backup as its parent, and copy only the missing records.
 
 use super::disk::BackupDisk;
 use super::error::BackupError;
@@ -111,8 +113,8 @@ impl Partial {
         written.map_err(BackupError::io("write", &self.path().join(MANIFEST)))
     }
 
-    /// Abandons the backup. In a directory its files are removed, which frees a full disk. In a bucket they are kept
-    /// for the next backup.
+    /// Abandons the backup. In a directory, its files are removed, because they may have filled the disk. In a bucket,
+    /// they are kept for the next backup to reuse.
     pub fn discard(self) {
         if let Medium::Directory(_) = self.repository.medium()
             && let Err(error) = self.repository.medium().remove_all(&self.directory)

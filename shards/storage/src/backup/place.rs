@@ -23,8 +23,8 @@ use std::io::Write;
 /// Each shard's log sequence numbers continue from the end of the backup. `lineage` is a unique ID for this new log
 /// history. `progress` receives the number of bytes copied since its last call.
 ///
-/// Writes made after the backup must come from the other replicas. Each shard therefore records that it lacks those
-/// writes, and which of its ranges are damaged.
+/// Each restored shard records that it lacks the writes made after the backup, because it must fetch them from the
+/// other replicas. It also records which of its ranges are damaged.
 pub fn place(
     chain: &Chain,
     directory: &NodeDir,
@@ -84,8 +84,9 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// Assigns an `Area`, which consists of a token range and an age rank in the store, to each run file of one backup. All
-/// files get the same age rank, `position`. Their token ranges cover the ring without overlap.
+/// Returns an `Area` for each run file of one backup. An area places a run in the store: it consists of a token range,
+/// and a rank that orders runs by age. All files get the same rank, `position`. Their token ranges cover the ring
+/// without overlap.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));

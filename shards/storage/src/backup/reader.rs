@@ -1,8 +1,8 @@
-//! Reads a chain of backups as if it were a single backup: returns the newest record of each key in ring order, and
-//! collects the losses.
+//! Reads a chain of backups as if it were a single backup. Returns the newest record of each key in ring order, and
+//! keeps track of the data that is unreadable.
 //!
-//! The runs (sorted files) of all backups are merged like those of a store. Where an incremental backup is damaged, its
-//! parents may hold records that were later overwritten or deleted, so such records are withheld.
+//! The runs (sorted files) of all backups are merged like those of a store. A damaged part of an incremental backup may
+//! have held overwrites or deletes. The parents' records for that part may thus be outdated, so the reader skips them.
 
 use super::chain::Chain;
 use super::disk::BackupDisk;

@@ -230,7 +230,8 @@ impl Repository {
         Ok(None)
     }
 
-    /// Begins a backup, and removes the files that the node's previous backup left without a manifest.
+    /// Begins the backup `id` of `node`. First removes what is left of the node's earlier backups that were interrupted
+    /// before they had a manifest.
     pub fn begin(&self, id: &str, node: &str) -> Result<Partial, BackupError> {
         assert!(is_id(id), "{id:?} is not the name of a backup");
         let directories = self.directories_of(node)?;
@@ -275,8 +276,8 @@ impl Repository {
     }
 }
 
-/// Finds the first backup that is not yet marked with a problem but whose parent is missing or broken. Returns its
-/// index and a description of the problem.
+/// Finds the first backup whose parent is missing or has a problem, skipping backups that are already marked with a
+/// problem. Returns the backup's index and a description of its problem.
 fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
     backups.iter().enumerate().find_map(|(index, listed)| {
         let child = listed.manifest.as_ref().ok().filter(|_| listed.problem.is_none())?;

@@ -1,8 +1,9 @@
 //! Protects the entries of the catalogue (the index of key names) with a checksum, or with authenticated encryption if
 //! there is a cluster key.
 //!
-//! The storage engines write their own files, without encryption, so the engine's keys contain hashes instead of names.
-//! With a cluster key the hashes are keyed, so a guessed name cannot be confirmed without that key.
+//! The embedded databases that hold the catalogue do not encrypt their files. The database keys therefore contain
+//! hashes of the names instead of the names. If there is a cluster key, the hash function is keyed, so an attacker
+//! without the cluster key cannot confirm a guessed name.
 
 use super::engine::damaged;
 use crate::cluster_keys::ClusterKey;

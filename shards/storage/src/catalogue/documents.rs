@@ -1,8 +1,9 @@
-//! Stores the catalogue's header and its named values, together called *documents*, in the storage engine.
+//! Stores the *documents* of the catalogue (the index of key names) in its embedded database. The documents are the
+//! catalogue's header, and the small named values that a shard keeps across restarts.
 //!
-//! Each document is checksummed or encrypted as a whole, and then stored in small pieces, because sled puts large
-//! values into files that it never syncs. If only some of a document's pieces were replaced, it fails its checksum and
-//! counts as missing.
+//! Each document is checksummed or encrypted as a whole. It is then stored in small pieces, because the database sled
+//! puts large values into files that it never syncs. If only some of a document's pieces were replaced, the document
+//! fails its checksum and counts as missing.
 
 use super::engine::damaged;
 use super::names::NameTable;
@@ -14,12 +15,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-/// The first byte of the database keys under which the catalogue (the index of key names) stores its header. The first
-/// byte of each key identifies the kind of entry.
+/// The tag byte that begins each database key under which the catalogue (the index of key names) stores its header.
+/// Other kinds of entries have other tag bytes.
 const HEADER: u8 = 0;
 const VALUE: u8 = 1;
-/// The size, in bytes, of the pieces into which the catalogue splits its header and named values for storage. A sled
-/// leaf holds sixteen pieces, and thus stays below the size at which sled would move it to a separate file.
+/// The size, in bytes, of the pieces into which the catalogue (the index of key names) splits its header and named
+/// values. A leaf page of the database sled holds sixteen pieces. With this size, the page is small enough that sled
+/// does not move it to a separate file.
 const PIECE_BYTES: usize = 2048;
 pub(super) const VERSION: u32 = 1;
 
@@ -42,9 +44,9 @@ pub(super) struct CatalogueHeader {
     /// The token at which a background scan of the store resumes; `None` if no scan is running. The scan adds missing
     /// key names to the catalogue after a keyspace's sampling rate was raised.
     pub(super) entering_from: Option<u128>,
-    /// The keyspaces for which the catalogue keeps only a sample of the key names. Each tuple holds the keyspace's
-    /// name, its target sampling level, and the lowest level whose sample is complete. At level L, one key in 2^L is
-    /// kept.
+    /// The keyspaces for which the catalogue keeps only a sample of the key names. At sampling level L, one key in 2^L
+    /// is kept. Each tuple holds the keyspace's name, its target level, and the lowest level for which all sampled keys
+    /// are already in the catalogue.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
 }
 

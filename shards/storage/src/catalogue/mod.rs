@@ -22,7 +22,8 @@
 //!    checkpoint.
 //! 3. A change that bypasses the log does not advance that LSN, so (2) would miss it. Such a change first removes the
 //!    seal. Each new seal has a higher number.
-//! 4. No step runs during a change of the store, because it could overwrite the newer state with the older one.
+//! 4. No step runs during a change of the store, because the step could overwrite newer catalogue entries with what it
+//!    has read before the change.
 //!
 //! After any error or panic of the engine, its files are erased and a new catalogue is built step by step.
 //!
@@ -72,16 +73,16 @@ use writer::CatalogueWriter;
 /// thread.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
-    /// The catalogue (the index of key names). Each change of the store holds a clone of this `Arc` while it runs. The
-    /// catalogue does no background work as long as such a clone exists.
+    /// The catalogue (the index of key names). While a change of the store is running, that change holds a clone of
+    /// this `Arc`. The catalogue checks the reference count, and pauses its background work as long as a clone exists.
     catalogue: Arc<Catalogue>,
 }
 
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
-    /// The snapshot of the catalogue that key listings read. It has its own lock, so that listings do not wait while
-    /// the writer inserts the keys of a checkpoint. Until all those keys are inserted, listings take them from the
-    /// frozen memtable.
+    /// The snapshot of the catalogue from which keys are listed. It has its own lock, so that a listing need not wait
+    /// while a checkpoint's keys are inserted into the catalogue. During that insertion, listings get the checkpoint's
+    /// keys from the frozen memtable.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
@@ -89,8 +90,8 @@ struct Catalogue {
 struct Listed {
     table: NameTable,
     stale: TokenRanges,
-    /// The keyspaces for which only a sample of the key names is kept. All other keyspaces are either stored in full or
-    /// empty.
+    /// The keyspaces for which the catalogue keeps only a sample of the key names. For any other keyspace, the
+    /// catalogue has all key names, or the keyspace is empty.
     sampled: BTreeSet<Vec<u8>>,
 }
 
@@ -133,8 +134,8 @@ impl CataloguedStore {
         }
     }
 
-    /// Performs a few milliseconds of the catalogue's pending background work, then reports the counts of the keys that
-    /// exist at `now`. `now` uses the same time scale as [`crate::ScanEntry::purge_at`].
+    /// Performs a few milliseconds of the catalogue's pending background work. Then returns each keyspace's count of
+    /// the keys that exist at the time `now`. `now` uses the same time scale as [`crate::ScanEntry::purge_at`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
         self.catalogue.write(|writer| {

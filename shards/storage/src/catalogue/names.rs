@@ -73,7 +73,8 @@ impl From<KeyName> for ScanEntry {
     }
 }
 
-/// One page of key names, in storage order. It contains all requested names up to the token `last`.
+/// One page of key names, in the order in which the catalogue stores them. The page is complete up to the token `last`:
+/// no requested name up to that token is missing.
 pub(super) struct NamePage {
     pub(super) names: Vec<KeyName>,
     pub(super) last: u128,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// A sample of the memtable's keys, filled by [`crate::ShardStore::sample_recent`].
 #[derive(Debug, Default)]
 pub struct RecentKeys {
-    /// The LSN of the last log record that was written before the first entry of the sampled memtable.
+    /// The sequence number of the last log record that precedes the writes in the sampled memtable.
     pub(super) after: Lsn,
     /// The number of memtable entries visited so far.
     visited: usize,
@@ -37,7 +37,8 @@ struct RecentSample {
 pub(super) type RecentChanges = BTreeMap<Vec<u8>, (Tally, u8)>;
 
 impl KeyName {
-    /// The name of a memtable's entry; `None` if the key was removed.
+    /// Builds the catalogue's record (key name and object metadata) for a memtable entry. Returns `None` if the entry
+    /// removes its key.
     pub(super) fn of(entry: &Entry) -> Option<KeyName> {
         let (object, routed) = (entry.object.as_ref()?, Arc::clone(&entry.routed));
         Some(KeyName { token: entry.token, routed, purge_at: purge_at(object), object_bytes: object.len() as u32 })

@@ -17,19 +17,19 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// The number of the catalogue's seal, the on-disk marker that the catalogue is up to date. This field and the next
-    /// five are in-memory copies of fields in the [`CatalogueHeader`].
+    /// The number of the catalogue's seal, which is an on-disk marker that the catalogue is up to date. This field and
+    /// the next five are in-memory copies of fields in the [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
     checksum: u64,
     pub(super) stale: TokenRanges,
     entering_from: Option<u128>,
-    /// The token at which the catalogue continues to reread its out-of-date (stale) ranges from the store. Stale ranges
-    /// before this token could not be read, and are retried after a pause. `None` means that all stale ranges are
-    /// waiting for such a retry.
+    /// The position of the background pass that rereads the catalogue's out-of-date (stale) token ranges from the
+    /// store. Any stale range before this token could not be read, and is retried after a pause. `None` means that the
+    /// pass is not running, and that any stale ranges are waiting for the retry.
     stale_from: Option<u128>,
-    /// The number of background steps to wait before starting another scan of the store.
+    /// The number of rounds of background work to wait before the catalogue starts another scan of the store.
     rest_steps: u32,
 }
 
@@ -125,9 +125,9 @@ impl OpenCatalogue {
         Ok(())
     }
 
-    /// Keeps the catalogue (the index of key names) within its space limit by shrinking the samples of keyspaces.
-    /// Background work normally deletes the names that drop out of a sample. This function deletes them itself only if
-    /// checkpoints insert names faster than the background work deletes them.
+    /// Keeps the catalogue (the index of key names) within its space limit. To do so, it keeps a smaller sample of the
+    /// key names of some keyspaces. Background work normally deletes the names that drop out of a sample. If
+    /// checkpoints insert names faster than that work deletes them, this function deletes the names itself.
     fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
         self.samples.thin(&BTreeMap::new());
         while self.samples.is_overfull() {
@@ -169,7 +169,8 @@ impl OpenCatalogue {
         !self.stale.is_empty() || self.entering_from.is_some() || is_untidy || 0 < self.rest_steps
     }
 
-    /// Performs one background step: a bounded amount of each kind of pending work.
+    /// Performs one bounded round of the catalogue's background work. A round rereads part of an out-of-date range from
+    /// the store, or scans for keys that a sample lacks. It also deletes some obsolete key names.
     pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64) -> io::Result<()> {
         if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
             self.entering_from = Some(0);
@@ -206,8 +207,9 @@ impl OpenCatalogue {
         self.put_header()
     }
 
-    /// Updates the catalogue from the sorted store, for as much of the token range `first..=last` as one step covers,
-    /// starting at `first`. Returns the last token covered, and a flag that is false if some keys could not be read.
+    /// Rereads keys from the sorted store and updates the catalogue to match. Starts at the token `first` and goes at
+    /// most to `last`; it can stop earlier, because the work per call is bounded. Returns the last token covered, and a
+    /// flag that is false if some keys could not be read.
     fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
         let stored = self.scan(store, first, last, horizon);
         if !stored.is_whole {

@@ -6,8 +6,8 @@
 //!
 //! While there is space, the catalogue keeps all keys of a keyspace that is tiny, or small relative to the others. A
 //! keyspace that makes up much of the store gains little from a full index, which would add work to each of its puts.
-//! For such a keyspace the catalogue keeps a sample of bounded size, so loading n keys inserts only O(log n) times that
-//! size. Raising a level is free; lowering it requires a scan of the store.
+//! For such a keyspace the catalogue keeps a sample of bounded size S, so loading n keys inserts only O(S log n) names.
+//! Raising a level costs nothing, but lowering it requires a scan of the store to find the additional keys.
 
 use super::names::KeyName;
 use super::tally::{NameSums, Tally};
@@ -25,8 +25,9 @@ pub(super) fn rank_of(token: u128) -> u8 {
 pub(super) struct KeyspaceSample {
     /// The sampling level: the catalogue keeps keys whose token has at least this many trailing zeros, one in 2^level.
     pub(super) level: u8,
-    /// The lowest sampling level whose sample is complete in the catalogue; level L samples one key in 2^L. When the
-    /// target `level` is lowered, this field stays higher until a scan of the store has inserted the missing keys.
+    /// The lowest sampling level for which the catalogue has all sampled keys; level L samples one key in 2^L. Lowering
+    /// the target `level` enlarges the sample. This field then stays above `level` until a scan of the store has
+    /// inserted the additional keys.
     pub(super) counted_level: u8,
     pub(super) tally: Tally,
     /// The token at which the deletion of obsolete key names (purged, or no longer in the sample) continues. `None`
@@ -67,9 +68,9 @@ impl Samples {
         }
     }
 
-    /// Shrinks the sample of each keyspace that has outgrown its share of the catalogue, by raising its sampling level.
-    /// `coming` holds the number of keys about to be written to each keyspace, which serves as a lower bound on the
-    /// keyspace's key count.
+    /// Shrinks the sample of each keyspace that takes more than its share of the catalogue, by raising the keyspace's
+    /// sampling level. `coming` holds the number of keys about to be written to each keyspace. Each keyspace is assumed
+    /// to have at least that many keys.
     pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
@@ -99,9 +100,9 @@ impl Samples {
         }
     }
 
-    /// Enlarges the sample of each keyspace that has become small, or whose sample is too small for an estimate, by
-    /// lowering its sampling level. Returns true if any sample was enlarged. The store must then be scanned for the
-    /// keys that the sample lacks.
+    /// Enlarges samples by lowering their sampling level. This applies to a keyspace that has become small, and to one
+    /// whose sample has too few keys to estimate its counts. Returns true if any sample was enlarged. The store must
+    /// then be scanned for the additional keys.
     pub(super) fn widen(&mut self) -> bool {
         let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
         let limits = self.limits;
@@ -143,8 +144,8 @@ impl CatalogueLimits {
         self.space_bytes.try_into().unwrap_or(i64::MAX)
     }
 
-    /// Returns the largest key count at which a keyspace is still kept in full rather than sampled. `keys` is the
-    /// keyspace's key count, and `all` that of the whole store.
+    /// Returns the key count up to which the catalogue keeps all key names of a keyspace instead of a sample. `keys` is
+    /// the keyspace's current key count, and `all` is the key count of the whole store.
     fn complete_max(&self, keys: i64, all: i64) -> i64 {
         i64::from(self.tiny_keys_max).max((all - keys) / CATALOGUE_SMALL_BESIDE)
     }

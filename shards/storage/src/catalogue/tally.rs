@@ -69,7 +69,7 @@ impl Tally {
         }
     }
 
-    /// Takes the keys that have expired by `now` out of the sums.
+    /// Subtracts the keys that have expired by `now` from the count of unexpired keys with a TTL.
     pub(super) fn expire(&mut self, now: u64) {
         self.now = self.now.max(now);
         while let Some(next) = self.expiries.first_entry().filter(|next| next.key().0 <= self.now) {

@@ -30,11 +30,12 @@ pub(super) struct CatalogueWriter {
     /// True if a seal file (the marker of an up-to-date catalogue) might exist on disk.
     is_sealed: bool,
     unsealed_steps: u32,
-    /// The number of background steps to wait before opening a new engine after a failure.
+    /// After a failure, the number of rounds of background work to wait before opening a new database for the
+    /// catalogue.
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
-    /// The names of the catalogue's named values that have changed in memory and are not yet written to its database.
+    /// The names of the saved values that have changed in memory but are not yet written to the catalogue's database.
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
     horizon: u64,
@@ -72,8 +73,9 @@ impl CatalogueWriter {
         writer
     }
 
-    /// Opens the catalogue's existing database. It first removes the seal, the marker without which a database is not
-    /// reopened. If damaged files then crash the process, the next start does not open them again.
+    /// Reopens the catalogue's existing database, provided that it has a seal (the on-disk marker that it is up to
+    /// date). The seal is removed before the database is opened. If damaged files then crash the process, the next
+    /// start finds no seal and does not open them again.
     fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
@@ -121,7 +123,8 @@ impl CatalogueWriter {
         }
     }
 
-    /// Applies `change` to the catalogue if it is open, and discards the engine if that fails or panics.
+    /// Applies `change` to the catalogue, if the catalogue is open. If `change` fails or panics, discards the
+    /// catalogue's database.
     fn attempt(&mut self, change: impl FnOnce(&mut OpenCatalogue) -> io::Result<()>) {
         if let Some(Err(error)) = self.open.as_mut().map(|open| guarded(|| change(open))) {
             self.lose(&error);
@@ -134,8 +137,8 @@ impl CatalogueWriter {
         Ok(seal)
     }
 
-    /// Persists the catalogue: writes the header and the unsaved named values, syncs the engine, and then writes the
-    /// seal that marks it as up to date.
+    /// Makes the catalogue durable. Writes its header and its unsaved named values to the database, and syncs the
+    /// database. Then writes the seal, the on-disk marker that the catalogue is up to date.
     fn save(&mut self) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
         let saved = guarded(|| {

@@ -29,8 +29,8 @@ const WRAPPED_AT: usize = 16;
 const COPY_BYTES: usize = WRAPPED_AT + FILE_KEY_BYTES + aes_kw::IV_LEN;
 /// The size of the encryption header (head): two copies, one page each.
 pub(super) const HEAD_BYTES: usize = 2 * PAGE_BYTES;
-/// The magic prefixes of unencrypted files. A file with one of these is unencrypted whatever follows, even if a
-/// client's value in it looks like an encryption header.
+/// The magic numbers with which unencrypted files begin. A file that begins with one of them is always treated as
+/// unencrypted, even if a client's value stored in it looks like an encryption header.
 const PLAIN: [&[u8]; 2] = [b"RONDO ", b"RONDORUN"];
 
 /// The result of parsing the encryption header of a file.
@@ -41,8 +41,8 @@ pub(super) enum Head {
     Foreign,
     Encrypted {
         cipher: Box<PageCipher>,
-        /// True if a copy of the encryption header is damaged, or if its file keys are encrypted under a cluster key
-        /// other than the current (first) one.
+        /// True if the encryption header should be rewritten. Either one of its two copies is damaged, or the file's
+        /// keys are wrapped under a cluster key other than the current (first) one.
         is_outdated: bool,
     },
 }
@@ -75,7 +75,8 @@ impl PageCipher {
         PageCipher { keys, data: cipher(data), tweak: cipher(tweak) }
     }
 
-    /// Encrypts whole blocks in place, from the beginning of page `page` on.
+    /// Encrypts `bytes` in place. They must be a whole number of AES blocks, and start at the beginning of the file's
+    /// page number `page`.
     pub(crate) fn encrypt(&self, page: u64, bytes: &mut [u8]) {
         for (page, bytes) in (page..).zip(bytes.chunks_mut(PAGE_BYTES)) {
             let tweaks = self.tweaks(page);

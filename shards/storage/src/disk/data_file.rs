@@ -137,8 +137,8 @@ impl<F: RawFile> DataFile<F> {
     /// Reads from `offset` until `buffer` holds at least `needed` bytes or the file ends, and returns the number of
     /// bytes read. For an encrypted file, the offset and the buffer must be page-aligned.
     ///
-    /// Direct I/O can refuse a read that starts at the end of the file. Stopping after `needed` bytes avoids such a
-    /// read, unless the caller needs more bytes than the file has.
+    /// Filling the whole buffer could take a further read that starts at the end of the file, and direct I/O can refuse
+    /// such a read. Stopping after `needed` bytes avoids it, provided that the file has that many bytes.
     pub fn read_pages(&self, buffer: &mut [u8], offset: u64, needed: usize) -> io::Result<usize> {
         let mut read = 0;
         while read < needed {

@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 
 /// A file without encryption. Offsets and lengths are those on the disk.
 pub trait RawFile {
-    /// Reads into `buffer` from `offset`. Returns fewer bytes than fit at the end of the file, or if a signal
-    /// interrupts the read.
+    /// Reads into `buffer` from `offset`, and returns the number of bytes read. The read can be short if it reaches the
+    /// end of the file, or if a signal interrupts it.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// The length of the file, in bytes.

@@ -62,7 +62,7 @@ impl StdDisk {
         StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()) }
     }
 
-    /// Like `open`, for files that are read before the cluster keys are needed. These are never encrypted.
+    /// Like `open`, but for files that are never encrypted, because they are read before the cluster keys are needed.
     pub(crate) fn open_plain(root: impl Into<PathBuf>) -> io::Result<StdDisk> {
         Ok(StdDisk { keyring: None, ..StdDisk::open(root, &Keyring::PLAIN)? })
     }

@@ -30,8 +30,8 @@ pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
     /// The run's sparse index (fences) and its file; `None` if only the store thread can read the run.
     pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
-    /// The virtual nodes whose keys in this run (sorted file) belong to this shard. `None` means that all keys in the
-    /// run belong to it.
+    /// The virtual nodes for which this shard uses the run (sorted file). The run's keys in other virtual nodes do not
+    /// belong to this shard. `None` means that all keys in the run belong to this shard.
     pub(crate) share: Option<Share>,
     pub(crate) directory_bytes: usize,
 }
@@ -54,7 +54,8 @@ struct Snapshot {
     generation: u64,
     /// True once the store has published a newer snapshot.
     is_outdated: AtomicBool,
-    /// Set by each get that reads from the disk. Compaction clears the flag, and slows down if it was set.
+    /// Set by each get that reads from the disk. Compaction checks and clears this flag, and slows down if it was set,
+    /// to leave the disk to the gets.
     was_read: Arc<AtomicBool>,
     /// A bit mask with one bit per slice of the ring, set if some run has no Bloom filter for that slice.
     open: u16,
@@ -159,8 +160,8 @@ impl KeyFilter {
         }
     }
 
-    /// True if the store has a newer snapshot. The store frees the space of replaced runs only after this snapshot is
-    /// dropped.
+    /// True if the store has published a newer snapshot of its runs (sorted files). The disk space of runs that have
+    /// been replaced is freed only after this snapshot is dropped.
     pub fn is_outdated(&self) -> bool {
         self.0.is_outdated.load(Ordering::Relaxed)
     }
@@ -185,13 +186,14 @@ impl KeyFilter {
         self.0.bytes
     }
 
-    /// The number of keys in all filters. A key counts once for each run that has it.
+    /// The total number of keys in the Bloom filters of all runs (sorted files). A key counts once for each run that
+    /// contains it.
     pub fn keys(&self) -> u64 {
         self.0.keys
     }
 
-    /// Counts the virtual nodes that are not fully covered by Bloom filters; the ring has `2^vnode_bits` in total. A
-    /// virtual node is counted if some run (sorted file) has no filter for a slice of the ring that overlaps it.
+    /// Returns the number of virtual nodes that are not fully covered by Bloom filters, out of `2^vnode_bits`. A
+    /// virtual node is counted if, for some part of its token range, some run (sorted file) has no filter.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
         let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {

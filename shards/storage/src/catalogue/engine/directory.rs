@@ -17,8 +17,8 @@ pub struct DirectoryHome {
     path: PathBuf,
     engine: Engine,
     cache_bytes: u64,
-    /// The lowest number that may be used in the name of the next storage engine directory. Numbers are not reused,
-    /// because the threads of a failed engine may still write to the old directory.
+    /// The lowest number that may be used in the name of the next database directory. Numbers are not reused, because
+    /// the background threads of a failed database may still write to its directory.
     next: u64,
 }
 

@@ -37,8 +37,9 @@ pub trait CatalogueEngine: Send + Sync {
     fn disk_bytes(&self) -> u64;
 }
 
-/// Manages the files of a catalogue engine and the *seal*: a number, stored outside the engine, that marks the
-/// catalogue as up to date. Unlike the engine, the seal never rolls back to an earlier state.
+/// Manages the files of the embedded database (the engine) that holds a catalogue, and the catalogue's *seal*. The seal
+/// is a number that marks the catalogue as up to date. It is stored outside the engine, because the engine can roll
+/// back to an earlier state and the seal must not.
 pub trait CatalogueHome: Send {
     /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
     fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;
