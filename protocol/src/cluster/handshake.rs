@@ -76,8 +76,8 @@ pub fn judge(
 /// The rejection message for a node that is new and does not know the cluster key.
 pub fn lacks_cluster_key(me: &str, name: &str) -> String {
     format!(
-        "{me} accepts only nodes that know the cluster key, and {name} has a new data directory: give it the \
-         `cluster-key-file` of the other nodes"
+        "{me} accepts only nodes that know the cluster key; {name} has a new data directory, so it must prove that it \
+         knows the key, and it has not: give it the `cluster-key-file` of the other nodes"
     )
 }
 

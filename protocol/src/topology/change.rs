@@ -133,7 +133,7 @@ pub enum ChangeError {
     GivenUpBefore,
     /// No voting rights need to be restored, because no member runs on a copied data directory. The topology already
     /// records every directory's current ID.
-    #[error("no member needs to be readmitted: all data directories are already known to the cluster")]
+    #[error("no member needs to be readmitted: the cluster already accepts the current data directory of every member")]
     NobodyToReadmit,
     #[error("there is no member {name}; `rondo status` lists the members")]
     UnknownMember { name: String },
@@ -141,7 +141,10 @@ pub enum ChangeError {
     #[error("{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first")]
     OwnsKeys { name: String },
     /// The member cannot replace another member, because it already owns keys or is about to.
-    #[error("{name} already stores or is about to receive keys: start a new node with --join, and use that one")]
+    #[error(
+        "{name} already stores or is about to receive keys, so it cannot replace another member: start a new node with \
+         --join as the replacement"
+    )]
     KeepsKeys { name: String },
     /// The topology has changed since the change was planned.
     #[error("the topology has changed since this change was planned (epoch {planned}, now {found}); plan it again")]
@@ -158,7 +161,7 @@ pub enum ChangeError {
     NobodyKeeps,
     /// No tombstone sweep can start, because a ring change is in progress and some replicas still have to receive
     /// objects.
-    #[error("keys are moving between nodes: tombstones are kept until the move completes")]
+    #[error("cannot remove tombstones while keys are moving between nodes: try again when the move completes")]
     KeysMove,
     #[error("keyspace {name} already exists")]
     KeyspaceExists { name: String },

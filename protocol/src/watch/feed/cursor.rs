@@ -42,9 +42,12 @@ pub enum CursorError {
     Damaged,
     #[error("the cursor belongs to another cluster: check the address, or start without a cursor")]
     OtherCluster,
-    #[error("the cursor belongs to another keyspace, prefix or part: use the same ones, or start without a cursor")]
+    #[error(
+        "the cursor belongs to another keyspace, prefix or part: use those of the feed that returned the cursor, or \
+         start without a cursor"
+    )]
     OtherSelection,
-    #[error("the cursor belongs to a keyspace of this name that was dropped: start without a cursor")]
+    #[error("the cursor belongs to an earlier keyspace of this name, which was dropped: start without a cursor")]
     KeyspaceDropped,
 }
 
