@@ -294,8 +294,10 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
             ("not_remembered", "the change may already have been applied; get the key to check its value")
         }
         Refusal::BadTtl => ("bad_ttl", "the TTL exceeds the keyspace's maximum; `rondo keyspace list` shows the limit"),
-        Refusal::HintsFull => {
-            ("hints_full", "replicas are down, and the hint storage for them is full; bring them back, or try later")
-        }
+        Refusal::HintsFull => (
+            "hints_full",
+            "replicas are down, and the hint storage for their missed writes is full; restart those nodes, or try \
+             later",
+        ),
     }
 }

@@ -106,18 +106,18 @@ pub fn explain(error: &io::Error) -> Option<String> {
             format!("its certificate is not for {host}: add {host} to http-hosts of the node, or to its tls-cert")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "the node's certificate is not signed by the given CA file: `rondo cluster ca` prints the right one, \
-             unless the node has a tls-cert"
+            "the node's certificate is not signed by the given CA file: `rondo cluster ca` prints the cluster's CA \
+             file; if the node sets `tls-cert`, use the CA file of that certificate's issuer"
                 .to_owned()
         }
         CertificateError::ExpiredContext { .. } => {
             format!(
-                "the node's {certificate}: renew its `tls-cert`, or if it has none, compare the clocks of both \
-                 machines"
+                "the node's {certificate}: renew its `tls-cert`; if that is not set, compare the clocks of the node \
+                 and this machine"
             )
         }
         CertificateError::NotValidYetContext { .. } => {
-            format!("the node's {certificate}: compare the clocks of both machines")
+            format!("the node's {certificate}: compare the clocks of the node and this machine")
         }
         other => format!("the node's certificate is invalid: {other}"),
     })

@@ -103,7 +103,9 @@ impl Connection {
             Some(login) => {
                 let own = SocketAddr::try_from(rustix::net::getsockname(&fd)?)?;
                 if !login.may_be_sent(own.ip(), address.ip()) {
-                    return Err(io::Error::other("passwords are sent to other machines over TLS only"));
+                    return Err(io::Error::other(
+                        "passwords are sent to other machines over TLS only: set RONDO_CACERT",
+                    ));
                 }
                 ClientTls::new(login, &target.address)?
             }

@@ -168,7 +168,7 @@ fn step(timed: &TimedArguments, factors: &[f64]) -> io::Result<bool> {
     let text = match peak {
         _ if is_interrupted && steps.is_empty() => "interrupted before the first step\n".to_owned(),
         Some(_) => step::as_text(&steps),
-        None => "no peak found: requests timed out at every rate\n".to_owned(),
+        None => "cannot find the peak throughput: requests timed out at every rate\n".to_owned(),
     };
     let document =
         json!({ "peak_per_second": peak, "trials": trials, "steps": steps, "is_interrupted": is_interrupted });

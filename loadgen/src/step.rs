@@ -78,7 +78,7 @@ pub(crate) fn as_text(steps: &[Step]) -> String {
             format!("{:.0}", step.failed_per_second),
             time(step.p50_micros),
             time(step.p99_micros),
-            if step.was_the_limit.is_some() { "WAS THE LIMIT" } else { "" }.to_owned(),
+            if step.was_the_limit.is_some() { "LOAD GENERATOR WAS THE LIMIT" } else { "" }.to_owned(),
         ]);
     }
     format!("{table}\n")
