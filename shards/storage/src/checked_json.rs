@@ -31,7 +31,7 @@ pub(crate) enum Fault {
     #[error("{0}")]
     Bad(String),
     /// The file is intact, but has an unknown format version.
-    #[error("format version {found}, this program supports {known}; use the version that wrote it")]
+    #[error("format version {found}, this program supports {known}; use the rondo version that wrote the file")]
     Version { found: String, known: u16 },
 }
 

@@ -78,7 +78,8 @@ impl Keyring {
 pub enum KeyFileError {
     #[error("cannot read the cluster key {path}: {source}", path = path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("all users of this machine can read the cluster key {path} (mode {mode:04o}): chmod 600 {path}, and if others have seen it, make a new key", path = path.display())]
+    #[error("all users of this machine can read the cluster key {path} (mode {mode:04o}): run chmod 600 {path}, and if \
+         others may have read the key, make a new key", path = path.display())]
     Exposed { path: PathBuf, mode: u32 },
     #[error("{path} has no cluster key; to make one: openssl rand -hex 32 > {path}", path = path.display())]
     Empty { path: PathBuf },

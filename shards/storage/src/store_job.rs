@@ -29,7 +29,8 @@ impl StoreJob {
             if are_noted && let Err(error) = store.forget_losses() {
                 tracing::warn!(
                     %error,
-                    "cannot clear a data loss report that is already handled; the storage engine will report it again"
+                    "cannot clear the storage engine's record of a data loss that is already handled; the same loss \
+                     will be reported again"
                 );
             }
         })

@@ -150,7 +150,7 @@ pub(super) fn check_link(parent: &BackupManifest, child: &BackupManifest) -> Res
     for (before, after) in parent.shards.iter().zip(&child.shards) {
         if before.lineage != after.lineage || before.upto != after.after {
             return refuse(format!(
-                "shard {} does not continue where the parent backup {} ends",
+                "shard {} of this incremental backup does not start where its parent backup {} ends",
                 after.shard, parent.id
             ));
         }

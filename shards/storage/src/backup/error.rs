@@ -15,7 +15,9 @@ pub enum BackupError {
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
     /// The backup was interrupted, because the job was cancelled or the node is stopping.
-    #[error("the backup did not complete: it was cancelled, the node stopped, or a store failed and was reopened")]
+    #[error(
+        "the backup did not complete: it was cancelled, the node stopped, or the storage engine failed and was reopened"
+    )]
     Cut,
     /// The shard's sorted store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]

@@ -62,7 +62,7 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     // the users, so accepting a replaced one would expose the data to anyone who can write to this directory.
     if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
         let what = format!("the files in {} are encrypted, but its topology is not", directory.display());
-        return Err(DirectoryError::Unfit(format!("{what}: the topology file was replaced; {remedy}")));
+        return Err(DirectoryError::Unfit(format!("{what}, so the topology file must have been replaced; {remedy}")));
     }
     Ok(Some(from_text(&text, directory, keyring)?).filter(|bytes| !bytes.is_empty()))
 }

@@ -127,9 +127,7 @@ impl<D: RunDisk> StoreState<D> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();
             if !run_set.gaps().is_empty() {
-                return Err(io::Error::other(
-                    "a data file is missing, so this replica cannot send a complete copy of the key range",
-                ));
+                return Err(io::Error::other("cannot rewrite the key range, because a data file is missing"));
             }
             let area = Area { first: 1, last: run_set.last_position(), tokens };
             let merged = Merged::new(run_set.within(area).map(|part| part.source(kept)), MERGE_AHEAD_BYTES);
