@@ -160,7 +160,7 @@ fn a_move_to_another_number_of_shards_needs_little_room_and_without_any_changes_
     let free = room.f_bavail * room.f_frsize;
     fs::write(place.join("filler"), vec![7; free as usize]).expect("it fits");
     cluster.node(0).set("--shards", "2");
-    refused(cluster.node(0), &data, &["cannot move the vnodes of 1 shards to 2", "--shards 1"]);
+    refused(cluster.node(0), &data, &["cannot change the number of shards from 1 to 2", "--shards 1"]);
     fs::write(place.join("filler"), vec![7; free.saturating_sub(3 << 20) as usize]).expect("it fits");
     cluster.node(0).restart();
     assert_eq!(cluster.rondo(&["get", "key"]).stdout, b"value");

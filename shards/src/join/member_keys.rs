@@ -41,13 +41,15 @@ impl Node {
 }
 
 fn ask_key(own: &NodeTls, Member { name, peer_addr, .. }: &Member) -> Result<NodeKey, String> {
-    let silent = |error| format!("{name} does not answer at {peer_addr} ({error}): start it, or remove it");
+    let silent = |error| {
+        format!("{name} does not answer at {peer_addr} ({error}): start that node, or remove it from the cluster")
+    };
     let connection = own.connect(None).map_err(|error| error.to_string())?;
     let mut stream = StreamOwned::new(connection, connect(peer_addr).map_err(silent)?);
     match stream.conn.complete_io(&mut stream.sock) {
         Ok(_) => peer_key(&stream.conn).ok_or_else(|| format!("{name} presented no TLS key")),
         Err(error) if speaks_no_tls(&error) => {
-            Err(format!("{name} does not support TLS: upgrade it first; if it is only starting, try again"))
+            Err(format!("{name} does not support TLS: upgrade it first, or try again if it is still starting"))
         }
         Err(error) => Err(silent(error)),
     }

@@ -209,7 +209,7 @@ fn found_with(
         if *cluster != newcomer.request.cluster {
             let own = &newcomer.request.cluster;
             return Err(format!(
-                "{address} is configured for cluster {cluster}, and this node for {own}: correct `cluster`"
+                "{address} is configured for cluster {cluster}, and this node for {own}: set the same `cluster` on both"
             ));
         }
         match members.iter().find(|known| known.name == member.name) {

@@ -42,7 +42,10 @@ enum DialError {
     Removed,
     #[error("the answer is malformed: {0}")]
     Malformed(#[from] DecodeError),
-    #[error("the peer does not know the cluster key: it is a different node, or its data directory is new")]
+    #[error(
+        "the peer does not know the cluster key: it is a different node, or its data directory is new; check its \
+         `cluster-key-file`"
+    )]
     Unproved,
     #[error("unexpected response to PEER_HELLO")]
     Unexpected,

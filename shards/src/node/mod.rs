@@ -143,8 +143,8 @@ impl Node {
             let (name, rack) = (&own.name, &config.rack);
             tracing::warn!(
                 known = own.rack,
-                "{name} is registered in a rack other than {rack}; to change that: rondo cluster set-rack \
-                 {name} {rack}"
+                "{name} is configured for rack {rack}, but the cluster has it in another rack; to move it, run: rondo \
+                 cluster set-rack {name} {rack}"
             );
         }
         let view = topology.view(own.id()).map_err(|error| contradiction(error.to_string()))?;
@@ -344,7 +344,7 @@ impl Node {
                 "the disk is not responding; stopping without the blocked shards. Acknowledged writes are on disk. The \
                  process exits when the kernel releases its threads"
             ),
-            _ => tracing::error!(shards, "some shards did not stop; exiting without them"),
+            _ => tracing::error!(shards, "some shards did not stop; exiting without waiting for them"),
         }
         shards
     }
@@ -460,7 +460,7 @@ fn mark_clean(directory: NodeDir) -> bool {
         Err(error) => {
             tracing::error!(
                 %error,
-                "cannot record a clean shutdown in the data directory; the next start is treated as one after a crash"
+                "cannot record a clean shutdown in the data directory; the next start treats this shutdown as a crash"
             );
             false
         }

@@ -27,7 +27,8 @@ pub enum PreflightError {
     Descriptors { found: u64, needed: u64 },
     /// A port is taken, or an address does not belong to this machine.
     #[error(
-        "cannot listen for {purpose} on {address}: {error}. Is another node running? Choose another port or stop it"
+        "cannot listen for {purpose} on {address}: {error}. Is another node running? Stop that node, or choose another \
+         port"
     )]
     Port { purpose: &'static str, address: SocketAddr, error: std::io::Error },
 }

@@ -23,8 +23,8 @@ pub enum StartError {
     Directory(#[from] DirectoryError),
     /// The virtual nodes could not be moved to the configured number of shards.
     #[error(
-        "cannot move the vnodes of {from} shards to {to}: {error}. Start with --shards {from} to keep the \
-        current layout"
+        "cannot change the number of shards from {from} to {to}: {error}. Start with --shards {from} to keep the \
+         current layout"
     )]
     Move {
         /// The number of shards in the data directory.

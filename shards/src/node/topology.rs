@@ -125,12 +125,13 @@ pub(crate) fn find(
     if is_kept && topology.members.len() == 1 && config.join.iter().any(|other| *other != topology.members[0].peer_addr)
     {
         tracing::warn!(
-            "this node is a single-node cluster, but `join` lists other nodes: to join them, start it with an empty \
-             data directory"
+            "this node is a single-node cluster, but `join` lists other nodes: to join their cluster, start this node \
+             with an empty data directory"
         );
     }
     if !topology.has_keys() && !config.is_open && !config.peer_listen.ip().is_loopback() {
-        let remedy = "start it with --insecure-no-auth, and create a user: rondo user create";
+        let remedy =
+            "start this node with --insecure-no-auth, then run `rondo user create`: the first user turns TLS on";
         return Err(contradiction(format!("the nodes of this cluster do not use TLS between them yet: {remedy}")));
     }
     config.vnode_bits = topology.vnode_bits;

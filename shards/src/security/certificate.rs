@@ -76,7 +76,8 @@ pub enum CertificateError {
     Unreadable { path: PathBuf, wanted: &'static str, source: pem::Error },
     #[error("{path} contains no certificate in PEM format", path = path.display())]
     NoCertificate { path: PathBuf },
-    #[error("the key in {path} has a passphrase, which a node cannot ask for: remove it with `openssl pkey -in {path}`", path = path.display())]
+    #[error("the key in {path} has a passphrase, which a node cannot ask for: remove the passphrase with `openssl pkey \
+         -in {path}`", path = path.display())]
     Passphrase { path: PathBuf },
     #[error("the new certificate in {path} has expired, while the one in use is still valid", path = path.display())]
     Expired { path: PathBuf },

@@ -62,7 +62,8 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
         }
         // Match on the debug text, because the verifier has no error variant for a CA certificate used as a leaf.
         Err(error) if format!("{error:?}").contains("CaUsedAsEndEntity") => {
-            "is a CA certificate, which `rondo` and other clients refuse: use it to sign one with CA:FALSE"
+            "is a CA certificate, which `rondo` and other clients refuse: use it to sign a server certificate with \
+             CA:FALSE"
         }
         // The file does not contain the issuer's certificate, which is normal.
         Err(_) if issuers.is_empty() => return None,

@@ -134,8 +134,8 @@ impl KeyVerifier {
             return Ok(());
         }
         Err(Error::General(
-            "unexpected peer key: it is a different node, or has a new data directory (without `join` it is a cluster \
-             of its own)"
+            "unexpected peer key: the peer is a different node, or has a new data directory (a new node started \
+             without `join` is a cluster of its own)"
                 .to_owned(),
         ))
     }

@@ -55,8 +55,8 @@ impl Losses {
             tracing::error!(
                 shard = shard.0,
                 vnodes = in_words(core.healed_uncertainly().keys().copied()),
-                "possible data loss: two replicas of these virtual nodes lost data at the same time, so any \
-                 writes held only by them are lost; rondo damage list --admin lists the tokens"
+                "possible data loss: two replicas of these virtual nodes lost data at the same time, so any writes \
+                 held only by those two are lost; `rondo damage list --admin ADDR` lists the affected token ranges"
             );
         }
     }

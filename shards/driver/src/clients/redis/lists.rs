@@ -163,7 +163,7 @@ impl Listing {
             ListReply::Any if !self.found.is_empty() => reply.bulk(&self.found[0]),
             ListReply::Any if is_over && self.has_turned => reply.null(),
             ListReply::Any if is_full => {
-                reply.error("ERR RANDOMKEY gave up: it found only keys of other keyspaces; use SCAN")
+                reply.error("ERR RANDOMKEY reached its search limit and found only keys of other keyspaces; use SCAN")
             }
             ListReply::Any => {
                 self.has_turned |= is_over;

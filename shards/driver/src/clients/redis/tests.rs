@@ -498,7 +498,8 @@ fn transactions_on_several_keys_can_be_refused() {
     let rules = RedisRules { has_atomic_multi: true, ..RedisRules::default() };
     *world.clients.node_facts() = NodeFacts { rules, ..NodeFacts::default() };
     let reply = world.ask("MULTI\nSET a 1\nSET b 1\nEXEC\nMULTI\nSET a 1\nINCR a\nEXEC");
-    let refused = "-CROSSSLOT a transaction may use only one key with redis-multi = \"one-key\"";
+    let refused =
+        "-CROSSSLOT this transaction uses several keys, but the setting redis-multi = \"one-key\" allows only one";
     assert_eq!(reply, format!("+OK +QUEUED +QUEUED {refused} +OK +QUEUED +QUEUED *2 +OK :2"));
 }
 

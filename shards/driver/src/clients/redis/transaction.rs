@@ -41,7 +41,10 @@ impl RedisClient<'_> {
                 );
             }
             (TransactionScope::SeveralKeys, ..) if self.shared.node.rules.has_atomic_multi => {
-                self.fail("CROSSSLOT a transaction may use only one key with redis-multi = \"one-key\"");
+                self.fail(
+                    "CROSSSLOT this transaction uses several keys, but the setting redis-multi = \"one-key\" allows \
+                     only one",
+                );
             }
             (_, WatchState::Key { version, .. }, _)
                 if register.is_none() || may_be_swept && is_of_absent_key(*version) =>
