@@ -143,7 +143,7 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     if stopped.left > 0 {
         tracing::warn!(
             shards = stopped.left,
-            "stopped without waiting for all shards; the next start is treated as one after a crash"
+            "stopped without waiting for all shards; the next start treats this shutdown as a crash"
         );
         // Shard threads are still running, so skip exit handlers: a library's cleanup could block on those threads or
         // race with them.
@@ -181,7 +181,7 @@ fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpList
                 tracing::warn!(%address, %error, "cannot listen on this address; continuing without it")
             }
             Err(error) => {
-                let remedy = format!("is another node running? Choose another {flag}, or stop it");
+                let remedy = format!("is another node running? Stop that node, or choose another {flag}");
                 let exit = if may_pass(&error) { Exit::Unavailable } else { Exit::Config };
                 return Err(Failure::new(exit, format!("cannot listen on {address}: {error}; {remedy}")));
             }
@@ -226,7 +226,7 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
         tracing::warn!(
             memory_mib = memory >> 20,
             %bound,
-            "the node's peak memory use exceeds the machine's memory: lower `cache-mib` or `filter-mib`"
+            "with these settings the node may use more memory than the machine has: lower `cache-mib` or `filter-mib`"
         );
     }
     let (clients, peers, redis) = status.map_or((node.listen, node.peer_listen, None), |status| {

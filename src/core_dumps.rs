@@ -16,6 +16,6 @@ pub(crate) fn forbid_with(keyring: &Keyring) {
     let limited =
         setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).map_err(std::io::Error::from);
     if let Err(error) = limited.and(std::fs::write("/proc/self/coredump_filter", "0")) {
-        tracing::warn!(%error, "a core dump of this process may contain the cluster key");
+        tracing::warn!(%error, "cannot disable core dumps; a core dump of this process may contain the cluster key");
     }
 }

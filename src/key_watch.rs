@@ -72,8 +72,11 @@ impl KeyWatch {
         let silent = status.peers.iter().filter(|peer| !answers.contains_key(&peer.node));
         let silent: Vec<&str> = silent.map(|peer| &*peer.name).collect();
         if 1 < own.fingerprints.len() && !silent.is_empty() {
-            warnings
-                .push(format!("the cluster key of {} is not known yet: do not remove any key yet", silent.join(", ")));
+            warnings.push(format!(
+                "the cluster key of {} is not known yet (no answer so far): do not remove any key yet from \
+                 `cluster-key-file`",
+                silent.join(", ")
+            ));
         }
         *self.lock() = warnings;
     }
@@ -149,7 +152,7 @@ fn warnings_of(members: &[Named<'_>]) -> Vec<String> {
     if 1 < by_first_key.len() {
         let groups: Vec<String> = by_first_key.values().map(|names| names.join(", ")).collect();
         warnings.push(format!(
-            "the first cluster key differs between nodes ({}): do not remove any key yet",
+            "the first cluster key differs between nodes ({}): do not remove any key yet from `cluster-key-file`",
             groups.join(" against ")
         ));
     }

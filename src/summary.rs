@@ -57,7 +57,7 @@ impl Summary {
         let time_left = members.iter().flat_map(|member| &member.report).map(|report| report.sync.time_left).max();
         let absent = names(troubles.get(&Trouble::OutOfReach).map_or(&[], Vec::as_slice));
         let mut partition = partitions.first().map(|(from, to)| {
-            let more = if 1 < partitions.len() { ", and other nodes lack links too" } else { "" };
+            let more = if 1 < partitions.len() { ", and links between other nodes are down too" } else { "" };
             format!("{} cannot reach {}{more}", names(&[*from]).list(), names(to).list())
         });
         let mut said = Vec::new();
@@ -157,11 +157,11 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
         ),
         Trouble::DiskFailing => (
             format!("The disk of {list} is failing, and writes are refused there."),
-            "Check the kernel log there, and repair, replace or remount it; no restart is needed.".into(),
+            "Check the kernel log there, and repair, replace or remount the disk; no restart is needed.".into(),
         ),
         Trouble::DiskStalled => (
             format!("The disk of {list} is not responding, and writes are refused there."),
-            "Find out what is blocking it (check the kernel log and the underlying storage); no restart is \
+            "Find out what is blocking the disk (check the kernel log and the underlying storage); no restart is \
              needed.".into(),
         ),
         Trouble::DiskFull => (
@@ -176,8 +176,9 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             "Repair the time synchronisation (NTP) there.".into(),
         ),
         Trouble::ClockAhead => (
-            format!("The clock of {list} was ahead and has been set back: writes are refused there until it has caught up."),
-            "Wait for as long as it was ahead; other nodes accept writes meanwhile. Set a clock back slowly \
+            format!("The clock of {list} was ahead and has been set back: writes are refused there until the clock \
+                 reaches its earlier time again."),
+            "Wait for as long as the clock was ahead; other nodes accept writes meanwhile. Set a clock back slowly \
              (chrony and ntpd do) to avoid this."
                 .into(),
         ),
@@ -189,14 +190,21 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             format!("{} unreachable{}.", names.are(), if keeps_quorum { "; all keys keep their quorum" } else { "" }),
             format!("Start {list} again, or find out why there is no response."),
         ),
-        Trouble::Stopping => (format!("{} stopping.", names.are()), "Start it again after it has stopped.".into()),
+        Trouble::Stopping => (
+            format!("{} stopping.", names.are()),
+            "Wait for the shutdown to finish, then start the node again.".into(),
+        ),
         Trouble::NonVoting => (
-            format!("{} still receiving data and {} no vote on registers yet.", names.are(), if names.0.len() == 1 { "has" } else { "have" }),
+            format!(
+                "{} still receiving data and {} no vote in the quorums of register keyspaces yet.",
+                names.are(),
+                if names.0.len() == 1 { "has" } else { "have" }
+            ),
             "Wait, and do not restart any other node meanwhile.".into(),
         ),
         Trouble::MergeBacklog => (
             format!("Compaction on {list} is far behind, and writes are slowed down."),
-            "This resolves itself after a bulk load, an upgrade or a change of shards. If it persists, free \
+            "This resolves itself after a bulk load, an upgrade or a change of the shard count. If it persists, free \
              disk space, write less, or add nodes."
                 .into(),
         ),
@@ -216,9 +224,10 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             "Renew the files in `tls-cert` and `tls-key` there, then `systemctl reload rondo` or SIGHUP.".into(),
         ),
         Trouble::ClusterKeyApart => (
-            format!("The cluster key of {list} is unknown to other members: backups need several keys, and a lost \
-                disk may not be rebuilt."),
-            "Give all nodes a file with all keys, the new one first, and restart one at a time. Then remove the old line.".into(),
+            format!("The cluster key of {list} is unknown to other members: restoring a backup needs several cluster \
+                 keys, and a node that loses its disk may be unable to rejoin."),
+            "List all keys in every node's `cluster-key-file`, the new key first, and restart the nodes one at a time. \
+             Then remove the old key.".into(),
         ),
         Trouble::Unknown => (
             format!("{list} reports a problem that this version of rondo does not know."),
@@ -299,19 +308,20 @@ mod tests {
         check_one(
             DiskStalled,
             "The disk of n2 is not responding, and writes are refused there.",
-            "Find out what is blocking it",
+            "Find out what is blocking the disk",
         );
         check_one(DiskFull, "The disk of n2 is full and accepts only deletes.", "Delete data");
         let clock = "The clock of n2 differs from the other nodes by more than 500ms, and writes are refused there.";
         check_one(ClockApart, clock, "Repair the time synchronisation");
         check_one(
             ClockAhead,
-            "The clock of n2 was ahead and has been set back: writes are refused there until it has caught up.",
+            "The clock of n2 was ahead and has been set back: writes are refused there until the clock reaches its \
+             earlier time again.",
             "Wait for",
         );
         check_one(
             NonVoting,
-            "n2 is still receiving data and has no vote on registers yet.",
+            "n2 is still receiving data and has no vote in the quorums of register keyspaces yet.",
             "Wait, and do not restart any other",
         );
         check_one(
@@ -321,7 +331,7 @@ mod tests {
         );
         check_one(StoreDown, "The storage engine of n2 is down and being reopened.", "Wait; if this persists");
         check_one(OutOfReach, "n2 is unreachable; all keys keep their quorum.", "Start n2 again");
-        check_one(Stopping, "n2 is stopping.", "Start it again after it has stopped");
+        check_one(Stopping, "n2 is stopping.", "Wait for the shutdown to finish, then start the node again");
     }
 
     #[test]

@@ -152,7 +152,7 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
                 drop(signal_hook::low_level::raise(signal_hook::consts::SIGTERM));
             }
             if let Some(failure) = failure {
-                end(&format!("{failure}; the other nodes take over"));
+                end(&format!("{failure}; this node exits and must be restarted"));
             }
             let silent = watchdog.check(Instant::now(), &ages);
             match silent {

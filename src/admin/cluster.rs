@@ -150,7 +150,8 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
         ClusterOrder::Abort => TopologyChange::Abort,
         ClusterOrder::Remove { name } if is_there(node, &name) => {
             return Err(conflict(format!(
-                "{name} is still running: use `rondo cluster leave`, which removes it automatically"
+                "{name} is still running: use `rondo cluster leave`, which moves its keys to the other nodes and then \
+                 removes it"
             )));
         }
         ClusterOrder::Remove { name } => TopologyChange::Remove { name },

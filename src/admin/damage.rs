@@ -50,7 +50,9 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
         return Err(conflict(format!("virtual node {healing} {why}")));
     }
     if vnodes.is_empty() {
-        return Err(conflict("nothing to accept: no missing data on this node is waiting for an unreachable node"));
+        return Err(conflict(
+            "nothing to accept: this node has no missing data that must come from an unreachable node",
+        ));
     }
     tracing::warn!(vnodes = vnodes.len(), "an operator accepted the loss of data held only by unreachable nodes");
     let accepted: Vec<VNode> = vnodes.into_iter().collect();

@@ -29,9 +29,9 @@ pub(crate) struct AdminSocket {
 enum SocketError {
     #[error("another process is listening on the admin socket: is this node already running?")]
     InUse,
-    #[error("a file of this name exists and is not a socket: remove it")]
+    #[error("the admin socket's path is taken by a file that is not a socket: remove that file")]
     OtherFile,
-    #[error("the path is too long for a socket: choose a shorter one for the data directory")]
+    #[error("the path is too long for a socket: choose a data directory with a shorter path")]
     TooLong,
     #[error("{0}")]
     Io(#[from] io::Error),

@@ -97,9 +97,10 @@ fn is_unconfirmed(order: &UserOrder, access: &Access) -> bool {
 fn confirmation_json(access: &Access) -> Value {
     let mut json = access_json(access);
     let remedy = if access.users.is_empty() {
-        "there are no users yet, so only the admin socket of each node would be left: create some first"
+        "there are no users yet, so nodes would be accessible only through their admin sockets: run `rondo user \
+         create` first"
     } else {
-        "make sure that each program has one of these users"
+        "make sure that each program logs in as one of these users"
     };
     json["error"] = format!("clients without a login will be rejected: {remedy}").into();
     json["needs"] = "yes".into();

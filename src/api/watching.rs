@@ -83,7 +83,9 @@ impl Followed {
         };
         let key_bytes: usize = keys.iter().map(Bytes::len).sum();
         if WATCH_KEYS_MAX < keys.len() || WATCH_KEYS_BYTES_MAX < key_bytes {
-            return Err(Problem::bad_request("a watch is limited to 1024 keys and 256 KiB in total: use a prefix"));
+            return Err(Problem::bad_request(
+                "a watch is limited to 1024 keys and 256 KiB of keys in total: watch a prefix instead",
+            ));
         }
         // Count the key bytes several times, because the request to each replica holds its own copy of the keys.
         Ok(API_WATCH_BYTES + API_WATCH_KEY_BYTES * keys.len() + 8 * key_bytes)

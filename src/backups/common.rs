@@ -88,8 +88,10 @@ impl CommonBackup {
         let state = match (self.is_whole(), self.holds_all_keys()) {
             (true, _) => "every key is in it",
             (false, true) => "DAMAGED, but the intact parts are enough for a restore",
-            (false, false) if self.coverage.is_whole().is_none() => "it is UNKNOWN whether keys are missing",
-            (false, false) => "NOT EVERY KEY is in it",
+            (false, false) if self.coverage.is_whole().is_none() => {
+                "completeness UNKNOWN: an older rondo version made this backup; make a new one"
+            }
+            (false, false) => "INCOMPLETE: keys may be missing from this backup",
         };
         writeln!(out, "{}: the whole cluster, {} nodes: {state}", self.name, self.ids.len())?;
         self.broken.iter().try_for_each(|id| writeln!(out, "  {id} cannot be restored in full"))?;

@@ -33,7 +33,7 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     if is_private(&existing, &mounts, std::env::var_os("NOTIFY_SOCKET").is_some()) {
         let remedy = "choose another directory, and allow it with ReadWritePaths= in the unit";
         return Err(format!(
-            "{} is private to the service (PrivateTmp), and is deleted when it stops; {remedy}",
+            "{} is private to the service (PrivateTmp), and is deleted when the service stops; {remedy}",
             to.display()
         ));
     }

@@ -53,7 +53,12 @@ pub(super) fn ca(CaArguments { add, retire, renew, out, target }: &CaArguments) 
         [(add, "add_ca"), (retire, "retire_ca"), (renew, "renew_ca")].into_iter().find(|(is_said, _)| **is_said);
     let pem = order.map_or_else(|| read_ca(&admin), |(_, order)| change_ca(&admin, order))?;
     if let Some(path) = out {
-        let failed = |error| format!("cannot write {}: {error}; `rondo cluster ca` prints the file", path.display());
+        let failed = |error| {
+            format!(
+                "cannot write {}: {error}; run `rondo cluster ca` to print the CA certificates instead",
+                path.display()
+            )
+        };
         replace(path, &pem).map_err(|error| Failure::new(Exit::Failed, failed(error)))?;
     }
     show(

@@ -93,7 +93,11 @@ pub(crate) fn lock(arguments: &LockArguments) -> Outcome {
         Ok(false) => {
             return Err(Failure::new(
                 Exit::CutShort,
-                format!("the lock {:?} was lost just as the command finished", arguments.name),
+                format!(
+                    "the lock {:?} was lost before it could be released; the command has finished, but may have ended \
+                     without the lock",
+                    arguments.name
+                ),
             ));
         }
         Err(error) => eprint_line(format!("rondo: cannot release the lock, so it expires with its lease: {error}")),
@@ -183,7 +187,10 @@ impl Running {
 pub(crate) fn exec(ExecArguments { parent, command }: &ExecArguments) -> Outcome {
     let is_bound = set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && getppid() == Pid::from_raw(*parent);
     if !is_bound {
-        return Err(Failure::new(Exit::Failed, "the process that holds the lock has exited"));
+        return Err(Failure::new(
+            Exit::Failed,
+            "the command was not started: the `rondo lock` process that held the lock has exited",
+        ));
     }
     let error = Command::new(&command[0]).args(&command[1..]).exec();
     eprint_line(format!("rondo: cannot run {}: {error}", command[0].display()));

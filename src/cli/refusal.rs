@@ -29,7 +29,7 @@ fn describe(
             "this user has no permission to do that in keyspace {asked:?}: an admin grants it with `rondo user set`"
         )),
         (Refusal::BadQuorum, Some(Keyspace { policy: ConflictPolicy::Register, .. })) => Some(format!(
-            "{asked} is a register keyspace, which always uses a majority quorum: omit the number of replicas"
+            "{asked} is a register keyspace, which always uses a majority quorum: omit the consistency level"
         )),
         (Refusal::BadQuorum, Some(Keyspace { replicas, .. })) => {
             let Some(Level::Count(count)) = level else { return None };

@@ -172,7 +172,9 @@ impl ProgressFile {
         };
         let Saved { job, position } = serde_json::from_slice(&text).map_err(|error| unusable(&error))?;
         if job != self.job {
-            return Err(unusable(&"the progress file was written for another cluster, keyspace or other options"));
+            return Err(unusable(
+                &"the progress file was written for another cluster or keyspace, or with other options",
+            ));
         }
         Ok(Some(position))
     }

@@ -130,9 +130,13 @@ fn create(arguments: &UserArguments) -> Outcome {
     let name = &arguments.name;
     let created = arguments.order("create").map_err(|Failure { exit, message }| match exit {
         // The user may have been created, but the response with the password never arrived.
-        Exit::Unknown => {
-            Failure::new(exit, format!("{message}\n  if `rondo user list` shows {name}, remove it and create it again"))
-        }
+        Exit::Unknown => Failure::new(
+            exit,
+            format!(
+                "{message}\n  if `rondo user list` shows {name}, its password was not received: remove the user and \
+                 create it again"
+            ),
+        ),
         _ => Failure { exit, message },
     })?;
     show(arguments.json, &created, |out| writeln!(out, "{}", created.text("password")))?;

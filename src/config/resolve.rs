@@ -300,8 +300,8 @@ fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Pro
             problems.add(
                 key,
                 what,
-                "pass --cluster-key-file FILE, or listen on 127.0.0.1; --insecure-no-auth lets \
-                anyone read and write everything",
+                "pass --cluster-key-file FILE, or listen on 127.0.0.1, or pass --insecure-no-auth, which lets anyone \
+                 read and write everything",
             );
         }
         if address.port() != 0 && places[..index].iter().any(|(_, place)| place.first == *address) {
@@ -337,7 +337,7 @@ fn check_advertised(keys: &Keys, listen: SocketAddr, peer_listen: SocketAddr, pr
             problems.add(
                 at,
                 what,
-                format!("pass --{key} ADDR:PORT with an address of this machine that they can reach"),
+                format!("pass --{key} ADDR:PORT with an address of this machine that {who} can reach"),
             );
         }
     }

@@ -63,11 +63,12 @@ impl Plan {
         let is_meant = |nodes: u16| [found, kept.len()].contains(&nodes.into());
         match arguments.nodes {
             _ if found == 0 => Err(bad(format!(
-                "all nodes in {directory} have left their clusters; remove it, or choose another --data"
+                "all nodes in {directory} have left their clusters, so there is no node to start; remove that \
+                 directory, or choose another --data"
             ))),
             Some(nodes) if !is_meant(nodes) => Err(bad(format!(
-                "{directory} holds a cluster of {found} nodes; pass --nodes {found}, choose another --data, or \
-                 remove it"
+                "{directory} holds a cluster of {found} nodes; pass --nodes {found}, choose another --data, or remove \
+                 that directory"
             ))),
             Some(_) | None => Ok(plan),
         }
@@ -87,7 +88,7 @@ impl Plan {
         let last_port = u32::from(arguments.base_port) + u32::from(last - 1) * u32::from(PORTS_APART) + 3;
         if last_port > u32::from(u16::MAX) {
             return Err(bad(format!(
-                "--base-port {}: the last node would need port {last_port}; choose a lower one",
+                "--base-port {}: the last node would need port {last_port}; choose a lower base port",
                 arguments.base_port
             )));
         }
@@ -167,7 +168,8 @@ impl Plan {
         let Some(node) = self.nodes.iter().find(|node| is_locked(&node.data)) else { return Ok(()) };
         let (name, directory) = (&node.name, self.directory.display());
         Err(bad(format!(
-            "{directory} is in use: {name} runs there, perhaps by another `rondo dev`; stop it, or choose another --data"
+            "{directory} is in use: {name} runs there, perhaps started by another `rondo dev`; stop that node, or \
+             choose another --data"
         )))
     }
 

@@ -80,7 +80,9 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
     if order.full && order.parent.is_some() {
-        return Err(NotBegun::bad("a full backup cannot have a parent; specify only one of the two"));
+        return Err(NotBegun::bad(
+            "a full backup cannot have a parent; omit the parent, or make an incremental backup",
+        ));
     }
     if let Some(keyspace) = &order.keyspace
         && !status.view.keyspaces.iter().any(|known| known.name == *keyspace)
@@ -200,7 +202,10 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     });
     let (state, message) = match losses.first() {
         None => (JobState::Done, String::new()),
-        Some(first) => (JobState::Damaged, format!("some data could not be read ({} places): {first}", losses.len())),
+        Some(first) => (
+            JobState::Damaged,
+            format!("some data could not be read ({} errors); the first error: {first}", losses.len()),
+        ),
     };
     Ended { state, message, result }
 }

@@ -41,8 +41,8 @@ impl NextBackup<'_> {
             // name it as the parent, since an incremental backup adds those keys.
             Ok(parent) if !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys) => {
                 return full(
-                    "the parent backup was made by version 0.1.0, which omits the keys that a new disk or member \
-                     received",
+                    "the parent backup was made by version 0.1.0, whose backups omit keys that were copied to a new \
+                     disk or a new member",
                 );
             }
             Ok(_) => {}

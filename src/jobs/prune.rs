@@ -30,7 +30,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended
         message: pruned
             .unjudged
             .first()
-            .map(|first| format!("unreadable backups are kept: {first}"))
+            .map(|first| format!("backups that cannot be read were not pruned; the first is {first}"))
             .unwrap_or_default(),
         result: json!({ "removed": pruned.removed.len(), "bytes": pruned.bytes, "kept": pruned.kept }),
     })

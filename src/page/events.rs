@@ -60,7 +60,9 @@ pub(super) fn state_of_peer(status: &NodeStatus, peer: &PeerStatus) -> String {
         _ if peer.shards_linked < status.shards.len() => "is out of reach",
         "partly" | "suspected" => "is suspected",
         _ if is_behind => "catches up",
-        _ if peer.said.and_then(|said| said.troubles).is_some_and(|troubles| !troubles.is_empty()) => "is in trouble",
+        _ if peer.said.and_then(|said| said.troubles).is_some_and(|troubles| !troubles.is_empty()) => {
+            "reports a problem"
+        }
         _ => ANSWERS,
     };
     state.to_owned()
@@ -70,10 +72,10 @@ pub(super) fn own_state(status: &NodeStatus) -> String {
     let trouble = status.shards.iter().find(|shard| shard.disk != DiskCondition::Writable);
     match (status.phase, trouble) {
         (Phase::Draining, _) => "stops".to_owned(),
-        (Phase::Failed, _) => "has lost a shard".to_owned(),
+        (Phase::Failed, _) => "has a failed shard".to_owned(),
         (Phase::Serving, Some(shard)) => format!("has a disk that is {}", shard.disk.word()),
         (Phase::Serving, None) if !status.sync.is_in_sync() => "catches up".to_owned(),
-        (Phase::Serving, None) if !status.troubles.is_empty() => "is in trouble".to_owned(),
+        (Phase::Serving, None) if !status.troubles.is_empty() => "reports a problem".to_owned(),
         (Phase::Serving, None) => ANSWERS.to_owned(),
     }
 }

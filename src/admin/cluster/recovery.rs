@@ -63,8 +63,8 @@ pub(super) fn plan(
         () if order.force => Voters::WhoeverIsLeft,
         () => {
             return Err(conflict(format!(
-                "only {left} of {members} members would be left, so the cluster could split in two. If each of {} is \
-                 permanently shut down, pass --force",
+                "only {left} of {members} members would be left, so the cluster could split in two. Pass --force only \
+                 if all of these nodes are permanently shut down: {}",
                 order.lost.join(", ")
             )));
         }

@@ -125,8 +125,11 @@ fn inherit_damage(backups: &mut [Listed], verified: &mut [Verified]) {
         listed.problem = causes.get(&listed.id).cloned();
     }
     for one in verified.iter_mut().filter(|one| one.is_sound()) {
-        one.problems
-            .extend(causes.get(&one.id).map(|cause| format!("its own files are intact, but it depends on {cause}")));
+        one.problems.extend(
+            causes
+                .get(&one.id)
+                .map(|cause| format!("its own files are intact, but it depends on the damaged backup {cause}")),
+        );
     }
 }
 

@@ -242,7 +242,8 @@ impl Import {
         let progress = Progress { position, tally, rejects_bytes: self.rejects.bytes() };
         if let Some(Err(error)) = self.progress.as_ref().map(|file| file.save(progress)) {
             eprint_line(format!(
-                "rondo: cannot save the progress in the current directory, so --resume will start again: {error}"
+                "rondo: cannot save the progress in the current directory, so --resume cannot continue from this \
+                 point: {error}"
             ));
             self.progress = None;
         }

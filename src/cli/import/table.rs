@@ -142,7 +142,10 @@ impl Layout {
             return Err(format!("the row has {} of the header's {columns} columns", cells.len()));
         }
         if let Some(index) = (0..cells.len()).find(|index| is_unnamed(*index) && !cells[*index].trim().is_empty()) {
-            return Err(format!("column {} has no name in the header; is a delimiter not quoted?", index + 1));
+            return Err(format!(
+                "column {} has no name in the header; does a cell contain an unquoted delimiter?",
+                index + 1
+            ));
         }
         let is_name = |(cell, name): (&&str, &String)| cell.trim_start_matches('\u{feff}').trim() == name;
         if !flags.no_header && cells.iter().zip(&self.names).all(is_name) {
@@ -243,7 +246,7 @@ impl Read for Recorder {
         self.kept.drain(..self.row_start);
         self.offset += core::mem::take(&mut self.row_start) as u64;
         if IMPORT_ROW_BYTES_MAX < self.kept.len() {
-            let problem = format!("the row has more than {IMPORT_ROW_BYTES_MAX} bytes; is a quote not closed?");
+            let problem = format!("the row has more than {IMPORT_ROW_BYTES_MAX} bytes; is a closing quote missing?");
             return Err(io::Error::other(problem));
         }
         let count = self.text.read(buffer)?;

@@ -181,7 +181,7 @@ pub(super) const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_repair_pulls_failed_total",
-        "Comparisons with another replica that failed and were restarted",
+        "Repair comparisons with another replica that failed and were restarted",
         Shard(|s| s.stats.pulls_failed),
     ),
     counter(
