@@ -258,8 +258,9 @@ impl Rest {
         };
         let Some(routing) = self.clients.routing(principal_of(head)) else { return problem };
         let names = || routing.keyspaces().iter().map(|known| known.name.as_str());
-        if names().any(|name| name.as_bytes() == keyspace) && !self.entrance.allows(caller, action) {
-            return Problem::not_allowed(&caller.name, action);
+        if names().any(|name| name.as_bytes() == keyspace) {
+            let is_allowed = self.entrance.allows(caller, action);
+            return if is_allowed { problem.after_recent_change() } else { Problem::not_allowed(&caller.name, action) };
         }
         let is_readable = |name: &&str| self.entrance.allows(caller, GuardedAction::Read(name.as_bytes()));
         problem.with_keyspaces(&names().filter(is_readable).collect::<Vec<_>>())

@@ -116,6 +116,13 @@ impl Problem {
         Problem { detail: shortened(format!("{}; there are: {}", self.detail, names.join(", "))), ..self }
     }
 
+    /// Explains an "unknown keyspace" error for a keyspace that the HTTP server still lists as readable. The shards learn
+    /// of a change of the cluster a moment before the server does.
+    pub(super) fn after_recent_change(self) -> Problem {
+        let detail = "the keyspace has just been dropped, or this user's right to it has just been revoked".to_owned();
+        Problem { detail, ..self }
+    }
+
     pub(super) fn to_json(&self) -> Value {
         let mut json = json!({
             "type": format!("urn:rondo:problem:{}", self.kind),
