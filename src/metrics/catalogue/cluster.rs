@@ -248,7 +248,7 @@ pub(super) const REPAIR: &[Family] = &[
     ),
     gauge(
         "rondo_feed_lag_seconds",
-        "Lag of the slowest feed in the last 20 s; 0 if all feeds kept up",
+        "Lag of the slowest feed that read a backlog in the last 20 s, or 0; a consumer that has stopped is not included",
         Node(|scrape| {
             scrape.status.shards.iter().map(|shard| shard.stats.feed_lag_millis).max().unwrap_or(0) as f64 / 1e3
         }),

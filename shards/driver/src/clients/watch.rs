@@ -47,8 +47,10 @@ impl Connections {
             ChangesOutcome::Reply(reply) => self.send(client, now, |out| reply.encode(request_id, out)),
             ChangesOutcome::Refused(refusal) => self.reply(client, request_id, &Reply::Data(&refused(*refusal)), now),
             ChangesOutcome::TooManyWatches => {
-                let message =
-                    format!("shard {} has too many watches: close some watches, or watch fewer keys", self.shard.0);
+                let message = format!(
+                    "shard {} has too many watches: close some, or watch fewer keys and prefixes",
+                    self.shard.0
+                );
                 let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: false, message };
                 self.reply(client, request_id, &Reply::Error(&error), now);
             }
