@@ -185,7 +185,8 @@ mod tests {
             (["a", "a", "a"], ""),
             (
                 ["ba", "a", "a"],
-                "the first cluster key differs between nodes (n2, n3 against n1): do not remove any key yet",
+                "the first cluster key differs between nodes (n2, n3 against n1): do not remove any key yet from \
+                 `cluster-key-file`",
             ),
             (["ba", "ba", "ba"], ""),
             (["b", "ba", "ba"], ""),
