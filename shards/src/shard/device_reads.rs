@@ -31,7 +31,7 @@ impl Reactor {
         let Reactor { device_reader, driver, now, outputs, is_inside_core, .. } = self;
         *is_inside_core = true;
         device_reader.completed(|id, pages| driver.read_done(*now, id, pages, outputs));
-        // An empty call to `drive` performs the outputs that `read_done` has produced.
+        // Call `drive` with an empty closure, only to carry out the actions that `read_done` has queued in `outputs`.
         self.drive(|_, _, _| ());
     }
 }

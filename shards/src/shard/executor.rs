@@ -27,7 +27,7 @@ use crate::shard::tick::tick_loop;
 pub(crate) struct ExecutorParts {
     pub(crate) reactor: ReactorParts,
     pub(crate) view: Arc<ClusterView>,
-    /// The saved state of the topology agreement. Only shard 0 gets it.
+    /// The persisted state of the consensus protocol that decides the cluster topology. Only shard 0 gets it.
     pub(crate) durable_state: Option<DurableState>,
     pub(crate) actor: ActorId,
     pub(crate) directory: PathBuf,
@@ -83,9 +83,10 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
         spawn_detached(accept_loop(reactor.clone(), port, listener));
     }
     reactor.turn(Reactor::report);
-    // A failed send can be ignored: a receiver that has given up waiting stops the node.
+    // Ignore a failed send: it means that startup has given up waiting for the shards, and is stopping the node.
     let _ = ready.send(index);
-    // Drop the sender now, because the receiver stops waiting once all senders are dropped.
+    // Drop the sender here, so that the channel can close. Otherwise startup would keep waiting for a shard that has
+    // failed.
     drop(ready);
 
     let is_durable = log_loop(reactor.clone(), log).await;

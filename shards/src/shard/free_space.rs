@@ -38,8 +38,8 @@ struct Reading {
 
 impl Reading {
     /// Decides whether the file system has enough free bytes and inodes. `keep_free_bytes` is the required free space,
-    /// capped at an eighth of the disk. If the previous result `before` was a shortage, the thresholds are higher, so
-    /// that the result does not flap.
+    /// capped at an eighth of the disk. To avoid flapping, the thresholds are higher if the previous result (`before`)
+    /// was a shortage.
     fn judge(self, before: Room, keep_free_bytes: u64) -> Room {
         let keep = keep_free_bytes.min(self.total_bytes / 8);
         let (bytes_needed, inodes_needed) =
@@ -57,11 +57,11 @@ impl Reading {
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
-    /// The current variant of [`Room`] (the state of the free space), encoded as a number. The monitoring thread writes
-    /// this field last, so a thread that reads its new value also sees the new values of the other fields.
+    /// The free-space state: a variant of [`Room`], encoded as a number. The monitoring thread writes this field last.
+    /// A reader that sees a new value here therefore also sees the new values of the other fields.
     kind: AtomicU64,
-    /// When the running file system check began, as microseconds since `started`, plus one. 0 means that no check is
-    /// running.
+    /// The start time of the file system check in progress, or 0 if there is none. It is stored as microseconds since
+    /// `started`, plus one so that it is never 0.
     looking_since: AtomicU64,
     /// True if another process has taken over the data directory.
     is_taken: AtomicBool,
@@ -190,7 +190,7 @@ impl SpaceWatch {
 struct Probe {
     path: PathBuf,
     file: Option<File>,
-    /// A buffer of two pages, so that one aligned page for direct I/O fits.
+    /// The write buffer. It is two pages long, so that it always contains one page that is aligned for direct I/O.
     buffer: Vec<u8>,
 }
 
@@ -220,8 +220,8 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).custom_flags(direct).open(path)
 }
 
-// A hung disk must be detected within two seconds: the check interval plus the time after which a check counts as
-// stalled.
+// A hung disk must be detected within two seconds. Detection takes at most the interval between two checks plus the
+// timeout of one check.
 const _: () = assert!(SPACE_LOOK_INTERVAL.as_millis() + DISK_STALLED_AFTER.as_millis() <= 1800);
 
 #[cfg(test)]

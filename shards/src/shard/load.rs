@@ -22,7 +22,8 @@ impl Load {
         Load { schedstat: File::open("/proc/thread-self/schedstat").ok(), looked: Instant(0), runnable: Duration::ZERO }
     }
 
-    /// The percentage of the time since the last call in which this thread was runnable. Takes some microseconds.
+    /// Returns the thread's load since the last call: the percentage of time that it spent running or waiting for a CPU
+    /// core. The call takes a few microseconds.
     pub(crate) fn look(&mut self, now: Instant) -> Option<u8> {
         let mut text = [0; 64];
         let length = self.schedstat.as_ref()?.read_at(&mut text, 0).ok()?;

@@ -11,7 +11,7 @@ pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDis
     let notify = reactor.with(|reactor| reactor.log_notify.clone());
     loop {
         let Some(task) = reactor.with(|reactor| reactor.log_task.take()) else {
-            // Clients get a moment to read their last message before their connections close.
+            // Do not end the loop while a connection is being kept open so that its client can read a final message.
             let ended = |reactor: &mut Reactor| reactor.driver.ended().filter(|_| !reactor.clients.has_ending());
             if let Some(is_durable) = reactor.with(ended) {
                 return is_durable;

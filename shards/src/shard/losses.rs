@@ -12,14 +12,14 @@ use crate::limits::WOUNDED_VNODES_NAMED_MAX;
 pub(crate) struct Losses {
     wounds: usize,
     losses: usize,
-    /// Two values of a counter: the value at the last check, and the value last logged. The counter counts repairs from
-    /// replicas that were missing data themselves. A new value is logged only after the counter has stopped changing.
+    /// Two values of the counter `heals_uncertain`: at the last check, and when last logged. It counts repairs whose
+    /// source replica had lost data too. Logging waits until the counter has stopped changing.
     uncertain: (u64, u64),
 }
 
 impl Losses {
-    /// Logs changes in the shard's wounds (ranges with missing data). Returns the number of ranges that have lost
-    /// acknowledged data.
+    /// Logs a message if the shard's list of token ranges with missing data (`wounds`) has changed. Returns the number
+    /// of ranges in which acknowledged data was lost.
     pub(crate) fn look(&mut self, shard: ShardIndex, wounds: &Wounds, core: &ShardCore) -> usize {
         let losses = wounds.iter().filter(|wound| wound.cause.is_loss()).count();
         if (wounds.len(), losses) != (self.wounds, self.losses) {

@@ -29,7 +29,8 @@ impl Reactor {
         drop(self.store_thread.ask(StoreRequest::Run(job)));
     }
 
-    /// Passes the measured file sizes to the driver, once they are available. Called at each tick.
+    /// Polls for the result of a background measurement of the shard's file sizes, and passes it to the shard's
+    /// I/O-free logic (the driver). Called from the shard's periodic timer.
     pub(crate) fn poll_maintenance(&mut self) {
         let Some(answer) = &self.maintenance.sizes else { return };
         let sizes = match answer.try_recv() {

@@ -39,7 +39,8 @@ pub(crate) struct HandedConnection {
 /// The first message of a connection, decoded and accepted.
 #[derive(Debug)]
 pub(crate) enum FirstMessage {
-    /// A client of the binary protocol. An anonymous client also carries the guard that marks it as connected.
+    /// A client of the binary protocol. If the client has not logged in, `Connected` is a guard that keeps it listed as
+    /// a connected anonymous client.
     Client(ClientGreeting, Option<Connected>),
     /// A client that speaks the Redis protocol. Nothing has been read from its connection yet.
     Redis(Box<RedisGreeting>, Option<Connected>),
@@ -61,15 +62,16 @@ impl fmt::Debug for ShardTask {
     }
 }
 
-/// How long to wait when sending a closure to a shard whose inbox is full. If the wait ends first, the closure is
-/// dropped.
+/// How long a sender waits if the inbox of the receiving shard is full. If the inbox is still full after that time, the
+/// message (a closure) is dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WaitForRoom {
     /// Do not wait. For executors, which must not block.
     No,
-    /// Wait up to [`TELL_LIMIT`].
+    /// Wait for space in the receiving shard's inbox, but no longer than [`TELL_LIMIT`].
     Briefly,
-    /// Wait for as long as the receiving shard is running. Used when the sender would not send a dropped closure again.
+    /// Wait for space in the receiving shard's inbox for as long as that shard runs. Used for messages that must not be
+    /// dropped, because the sender does not retry.
     Always,
 }
 
@@ -140,8 +142,8 @@ impl Mesh {
         push(&mut self.routes[usize::from(owner.0)].requests, request);
     }
 
-    /// Queues a reply for the shard `home`, which owns the connection. It is sent at the end of the event loop's
-    /// current turn.
+    /// Queues a reply for the shard `home`, which owns the client's connection. The reply is sent at the end of the
+    /// current event-loop iteration.
     pub(crate) fn reply(&mut self, home: ShardIndex, reply: MeshReply) {
         if let Some(route) = self.routes.get_mut(usize::from(home.0)) {
             push(&mut route.replies, reply);

@@ -69,7 +69,7 @@ pub(crate) struct Reactor {
     pub(crate) now: Now,
     pub(crate) ticks: Ticks,
     is_in_turn: bool,
-    /// Wakes the task `turn_loop`, which ends the current turn (iteration) of the event loop and flushes its output.
+    /// Wakes the task `turn_loop`, which ends the current event-loop iteration and flushes the buffered output.
     turn_notify: Rc<Notify>,
     /// Bytes received in the current turn of the event loop.
     pub(crate) received: usize,
@@ -81,8 +81,8 @@ pub(crate) struct Reactor {
     pub(crate) catch_up: CatchUp,
     pub(crate) losses: Losses,
     pub(crate) load: Load,
-    /// Threads that are waiting to learn what the replicas of a key store. Their number is bounded by the protocol
-    /// state machine's limit on concurrent operations.
+    /// Threads that wait for a key inspection, which reports what each replica stores for a key. The protocol's limit
+    /// on concurrent operations bounds their number.
     pub(crate) inspections: WaitingThreads<KeyInspected>,
     /// Threads that wait for the outcome of a topology change.
     pub(crate) changes: WaitingThreads<ChangeOutcome>,

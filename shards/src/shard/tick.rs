@@ -20,8 +20,8 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::shard::slow_requests;
 use crate::status::watch::ShardReport;
 
-/// The time between two ticks (the shard's periodic checks of deadlines). It is short compared with the 10 ms that a
-/// request may take at worst, and long compared with the 2 microseconds that a tick costs.
+/// The interval of the shard's periodic timer (*tick*), which checks deadlines. It is short compared with the
+/// worst-case request latency of 10 ms, and long compared with the 2 microseconds that a tick costs.
 const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The executor counts as stalled if its periodic tick is late by more than this duration.
@@ -39,13 +39,14 @@ pub(crate) struct Ticks {
     last_part: Instant,
     last_slow: Instant,
     is_cache_shrinking: bool,
-    /// The sleep with which an idle shard skips ticks (its periodic checks). Any input to the shard ends the sleep
-    /// early.
+    /// An interruptible sleep, which lets an idle shard skip ticks of its periodic timer. Any input to the shard ends
+    /// the sleep.
     pub(crate) rest: Rc<Rest>,
 }
 
 impl Ticks {
-    /// Schedules the next tick. The delay from `now` is `idle_time`, but at least one tick interval.
+    /// Schedules the next tick of the shard's periodic timer for `idle_time` after `now`. The delay is at least
+    /// `TICK_INTERVAL`.
     fn plan(&mut self, now: Instant, idle_time: Duration) {
         self.due = Some(now + idle_time.max(TICK_INTERVAL));
     }
@@ -96,7 +97,8 @@ impl Reactor {
         if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.ticks.last_part {
             self.ticks.last_part = now;
             let (from, part) = (self.index, self.driver.part(self.now));
-            // This state update is dropped if the inbox is full, which is harmless because the next one supersedes it.
+            // Send this shard's state to shard 0. If that shard's inbox is full, the update is dropped, and the next
+            // one makes up for it.
             self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
                 reactor.driver.on_shard_state(reactor.now, from, part);
             });
@@ -152,7 +154,7 @@ impl Reactor {
         self.sweep_clients();
     }
 
-    /// Publishes the state of the shard.
+    /// Publishes a new status report of the shard, for other threads to read.
     pub(crate) fn report(&mut self) {
         let mut counters = self.counters;
         counters.client_bytes_in = self.client_sockets.traffic.bytes_in.get();

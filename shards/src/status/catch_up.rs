@@ -7,23 +7,23 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::stats::Stats;
 use rondo_protocol::wire::SyncState;
 
-/// For this long after startup, a shard counts as behind a replica even if that replica is unreachable. Afterwards,
-/// unreachable replicas are left out. Links need a moment to open, so without this grace period a waiting client could
-/// be told too early that the node is in sync.
+/// A grace period after startup, in which links to peers may still be opening. During it, a shard that has not synced
+/// with an unreachable replica counts as behind; afterwards such replicas are ignored. Without the grace period, the
+/// node could report too early that it is in sync.
 const REACH_KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CatchUp {
-    /// The time at which the number of pending comparisons with other replicas last increased. The field `whole` holds
-    /// the number of comparisons that were pending at that time.
+    /// The time at which the backlog of anti-entropy comparisons last grew. `whole` is the size of the backlog at that
+    /// time.
     since: Instant,
     whole: u64,
     left: u64,
 }
 
 impl CatchUp {
-    /// Computes how far the shard has caught up with the other replicas, from the protocol's counters in `stats`. `now`
-    /// is measured from the start of the node.
+    /// Computes the shard's progress in syncing with the other replicas, from the anti-entropy counters in `stats`.
+    /// `now` is the time since the node started.
     pub(crate) fn look(&mut self, stats: &Stats, now: Instant) -> SyncState {
         let is_reach_known = REACH_KNOWN_AFTER <= now - Instant::default();
         let left = stats.pairs_behind - if is_reach_known { stats.pairs_put_off } else { 0 };

@@ -18,8 +18,7 @@ pub struct IoCounters {
     pub connections_handed_over: u64,
     /// Connections closed because of malformed frames.
     pub connections_malformed: u64,
-    /// The number of connections that were closed during their handshake to make space for newer ones. The first count
-    /// is for clients, the second for peers.
+    /// The number of connections closed during their handshake to make space for newer ones, as `[clients, peers]`.
     pub arrivals_evicted: [u64; 2],
     /// Connections that did not send HELLO in time.
     pub handshakes_late: u64,

@@ -55,12 +55,13 @@ pub struct NodeStatus {
     pub troubles: Troubles,
     /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
-    /// The members that are delaying a *sweep* (the expiry of old tombstones), each with the length of the delay. A
-    /// member delays a sweep while it is unreachable, or until it has compared all its data with the other replicas.
+    /// The members that are delaying the expiry of old tombstones, and for how long. A member delays it while it is
+    /// unreachable, or until it has finished anti-entropy repair of all its data.
     pub sweep_blockers: Vec<(String, Duration)>,
     /// Upper bound of the node's memory, in bytes.
     pub memory_bound: u64,
-    /// When the operator's certificate expires, in seconds since 1970.
+    /// The expiry time of the TLS certificate that the operator has configured, in seconds since 1970. `None` if the
+    /// node issues its own certificate.
     pub certificate_expires_at: Option<u64>,
     pub backup_age: BackupAge,
     /// The clients that have connected to this node without a login in the last hour.
@@ -98,7 +99,7 @@ pub struct ShardStatus {
     pub disk_stalled_for: Option<Duration>,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,
-    /// The number of key ranges that have lost acknowledged data.
+    /// The number of token ranges in which acknowledged writes were lost.
     pub losses: usize,
     /// Virtual nodes with missing data, which serve no requests until they are refilled from the other replicas.
     pub wounded: Vec<VNode>,
@@ -121,7 +122,7 @@ pub struct StoreStatus {
     pub lookup_misses: u64,
     /// Bytes appended to the log.
     pub wal_bytes: u64,
-    /// Batches of the log made durable.
+    /// The number of batches that were synced to the write-ahead log.
     pub wal_syncs: u64,
     pub checkpoints: u64,
     /// Seconds since the last checkpoint, or since startup if there has been none.
@@ -150,8 +151,8 @@ pub struct LinkStatus {
     #[serde(serialize_with = "as_text")]
     pub node: NodeId,
     pub shard: u16,
-    /// True if the link is open. Also true for a link that is closed only because it is not needed, and has no known
-    /// problem.
+    /// True if the connection to the peer's shard is open. A connection that is closed only because it is not needed
+    /// also counts as up, unless it has a known problem.
     pub is_up: bool,
     pub is_open: bool,
     pub reconnects: u64,
@@ -213,8 +214,8 @@ pub struct MemberSaid {
     pub in_flight: u32,
     /// The number of virtual nodes in which the member has lost data.
     pub wounded_vnodes: u32,
-    /// The number of anti-entropy comparisons that the member still has to make. One is due for each group of keys and
-    /// each other replica of that group. It becomes due after a restart, or after either replica was unreachable.
+    /// The number of anti-entropy comparisons that the member still has to make. Each compares one group of keys with
+    /// one other replica. A comparison becomes necessary after a restart, or after either replica was unreachable.
     pub pairs_behind: u32,
     /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,

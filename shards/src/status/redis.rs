@@ -33,8 +33,8 @@ impl Reactor {
         (Arc::clone(&facts.cluster), Arc::clone(&facts.state))
     }
 
-    /// Sums the reports of all shards into the node state for Redis clients. `None` if another thread holds a report's
-    /// lock.
+    /// Builds the node-wide statistics shown to Redis clients, by summing the status reports of all shards. Returns
+    /// `None` if another thread has locked one of the reports.
     fn gather_node_state(&self, troubles: Troubles, before: &NodeSnapshot) -> Option<NodeSnapshot> {
         let reports: Vec<_> = self.watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
         let refuses_writes = self.driver.refuses_redis_writes(troubles);
@@ -47,7 +47,7 @@ impl Reactor {
             state.bytes_in += report.counters.client_bytes_in;
             state.bytes_out += report.counters.client_bytes_out;
         }
-        // Reuse the previous resident memory size on an idle node, because reading it costs CPU time.
+        // Measuring the resident memory costs CPU time, so an idle node reuses the previous value.
         let is_idle = before.resident_bytes != 0 && before.bytes_in == state.bytes_in;
         state.resident_bytes = if is_idle { before.resident_bytes } else { resident_bytes() };
         for keyspace in &self.driver.view().keyspaces {

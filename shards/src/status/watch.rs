@@ -29,7 +29,8 @@ use crate::status::counters::IoCounters;
 pub(crate) struct ShardWatch {
     ticked_at: AtomicU64,
     in_flight: AtomicU64,
-    /// How far the shard has caught up with other replicas: its [`SyncState`], packed as two 32-bit numbers per atomic.
+    /// The shard's progress in syncing with the other replicas. This is a [`SyncState`], with two of its 32-bit fields
+    /// packed into each atomic.
     sync: [AtomicU64; 2],
     troubles: AtomicU64,
     ordered: AtomicU8,
@@ -46,7 +47,7 @@ pub struct ShardReport {
     pub store: StoreStats,
     /// Counters for the write-ahead log and for key lookups.
     pub storage: rondo_driver::StoreCounters,
-    /// Counters for sockets, peer links and turns of the event loop.
+    /// Counters for sockets, connections to peers and event-loop iterations.
     pub counters: IoCounters,
     pub connections: usize,
     /// Counters of client connections.
@@ -56,7 +57,7 @@ pub struct ShardReport {
     pub disk: DiskReport,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,
-    /// The number of key ranges that have lost acknowledged data.
+    /// The number of token ranges in which acknowledged writes were lost.
     pub losses: usize,
     /// Virtual nodes with missing data, which serve no requests until they are refilled from other replicas.
     pub wounded: Vec<VNode>,
@@ -65,10 +66,9 @@ pub struct ShardReport {
     pub peers: Vec<PeerReport>,
     /// The gossip state of the cluster's members. Only a node's first shard fills this in.
     pub members: Vec<MemberView>,
-    /// The members that are delaying the expiry of old tombstones (a *sweep*), and for how long. Only shard 0 sets this
-    /// field.
+    /// The members that are delaying the expiry of old tombstones, and for how long. Only shard 0 sets this field.
     pub sweep_blockers: Vec<(String, Duration)>,
-    /// Approximate number of deleted objects whose tombstones are waiting for a sweep to expire them.
+    /// The approximate number of tombstones that are waiting for the next cluster-wide tombstone expiry (*sweep*).
     pub dead_objects: u64,
     pub checkpoint_at: Instant,
     pub files: MaintenanceReport,
@@ -120,7 +120,7 @@ impl ShardWatch {
         self.ordered.fetch_max(phase as u8, Ordering::Release);
     }
 
-    /// The phase that the shard was ordered to enter.
+    /// Returns the phase that the node has requested for this shard: serving, draining or stopping.
     pub(crate) fn ordered(&self) -> ShardPhase {
         match self.ordered.load(Ordering::Acquire) {
             ordered if ordered == ShardPhase::Serving as u8 => ShardPhase::Serving,
@@ -147,7 +147,7 @@ impl ShardWatch {
         }
     }
 
-    /// The shard's sync state, as last reported.
+    /// Returns the shard's last reported progress in syncing with the other replicas.
     pub(crate) fn sync(&self) -> SyncState {
         let [first, second] = [0, 1].map(|place: usize| self.sync[place].load(Ordering::Relaxed));
         SyncState {

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use core::fmt;
 use std::sync::Arc;
 
-/// A request to export the first page of the records in a token range.
+/// A request to read stored records for a bulk transfer to another replica. It returns one page of records, from the
+/// start of a token range.
 #[derive(Clone, Debug)]
 pub struct RangeExport {
     /// Identifies the request for the caller; returned unchanged with the page.
@@ -27,7 +28,7 @@ pub struct RangeExport {
     pub bytes_max: usize,
     /// The key prefixes to export. They are matched against routed keys, that is, keys prefixed with their keyspace.
     pub prefixes: Vec<Vec<u8>>,
-    /// The tokens to skip, in sorted order, because the memtable has newer entries for them. See
+    /// The sorted tokens of the keys to leave out of the export, because the memtable has newer entries for them. See
     /// [`crate::ShardStore::tokens_in_memory`].
     pub replaced: Vec<u128>,
 }
@@ -45,8 +46,8 @@ pub struct ExportedPage {
 pub enum BulkChange {
     /// Adds the objects of a frozen memtable. Existing objects are not overwritten.
     Ingest(Arc<FrozenMemtable>),
-    /// Adds the objects in pages of exported records, which must be ascending and disjoint. As with `Ingest`, existing
-    /// objects are not overwritten.
+    /// Imports the records that another replica has exported. The pages in `chunks` must be in ascending order and must
+    /// not overlap. Existing objects are not overwritten.
     Import { chunks: Vec<Bytes>, accept: Accept },
     /// Removes all keys in `ranges`. Fails if the store has a record with a log sequence number above `upto`, because
     /// that record may be the only copy of a write.
@@ -54,9 +55,9 @@ pub enum BulkChange {
 }
 
 impl RangeExport {
-    /// Reads the requested page of records. After a read error, returns an empty page that is marked as the last one.
-    /// The damage is still detected, because the replicas compare their data after every bulk transfer. That comparison
-    /// reports the range as lost.
+    /// Reads the requested page of records. A read error ends the export with an empty last page. This does not hide
+    /// the damage: the replicas compare their data after every bulk transfer, and that comparison reports the range as
+    /// lost.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
         let keep = |token: u128, routed: &[u8]| {
             let is_replaced =
@@ -72,8 +73,8 @@ impl RangeExport {
 }
 
 impl BulkChange {
-    /// Starts applying this change to the sorted store. The store must hold all log records up to the sequence number
-    /// `durable`, and have no other write in progress.
+    /// Starts applying this change to the sorted store. The store must have no other write in progress, and must hold
+    /// all log records up to the sequence number `durable`.
     pub(crate) fn begin(self, store: &mut dyn SortedStore, durable: Lsn) -> FlushTask {
         match self {
             BulkChange::Ingest(table) => store.ingest(&table),

@@ -1,4 +1,5 @@
-//! Reads little-endian integers at an offset. The caller has checked the length.
+//! Helpers that read little-endian integers from a byte slice at a given offset. The caller must check that the slice
+//! is long enough.
 
 pub(crate) fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes(bytes[at..at + 2].try_into().expect("two bytes"))

@@ -16,9 +16,8 @@ use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, OptionsBuilder, Weighter};
 use std::sync::Arc;
 
-/// The memory overhead of a cache entry beyond its key and object, in bytes. It covers the entry's slot in a slab, its
-/// list links, its slot in the hash index, and the headers of two allocations. The slots are counted twice, because the
-/// slab may be half empty.
+/// The memory overhead of one cache entry, in bytes. It covers the entry's slab slot, list links and hash index slot,
+/// plus two allocation headers. The slots count twice, because the slab may be half empty.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 
 /// The number of equal slices (*stripes*) into which the cache divides the token space. For each stripe, a flag tells
@@ -80,7 +79,8 @@ impl Equivalent<Key> for AnyKeyOf {
 pub(crate) struct Known {
     /// The cached object; `None` if the key is known to be absent.
     pub(crate) object: Option<Bytes>,
-    /// The cached checksum of the object: see [`crate::CachedChecksums`].
+    /// The object's checksum, cached so that readers need not recompute it; 0 until it is computed. See
+    /// [`crate::CachedChecksums`].
     pub(crate) sum: AtomicU32,
     pub(crate) digest: AtomicU64,
 }
@@ -106,11 +106,11 @@ impl Weighter<Key, Known> for Charge {
 
 type Segment = Cache<Key, Known, Charge, RandomState>;
 
-/// The probation queue of a cache segment takes `1 / PROBATION_PARTS` of the segment's capacity. That queue holds the
-/// entries that have not been read since their insertion.
+/// Sets the size of a cache segment's probation queue to `1 / PROBATION_PARTS` of the segment. New entries stay in that
+/// queue until they are first read.
 ///
-/// Segment capacities are kept at multiples of this number. Otherwise rounding errors would add up, because
-/// `quick_cache` recomputes the queue's share whenever the capacity changes.
+/// Segment capacities are kept at multiples of this number. `quick_cache` recomputes the queue's size whenever the
+/// capacity changes, so rounding errors would otherwise add up.
 const PROBATION_PARTS: u64 = 32;
 
 /// The cache of one shard.
@@ -118,14 +118,15 @@ const PROBATION_PARTS: u64 = 32;
 pub(crate) struct ObjectCache {
     /// The segments of the cache. Their count is a power of two, and the low bits of a token select one.
     segments: Box<[Segment]>,
-    /// The target capacity of each segment, in bytes. [`ObjectCache::trim`] shrinks larger segments to it.
+    /// The target capacity of each cache segment, in bytes. [`ObjectCache::trim`] shrinks any segment that is larger.
     segment_bytes_max: u64,
-    /// Cleared segments, whose memory is not freed yet.
+    /// Old segments left over from clearing the cache. `trim` frees them one at a time, to avoid a long pause.
     discarded: Vec<Segment>,
-    /// The number of entries inserted minus those explicitly removed; used to count evictions.
+    /// The number of entries inserted, minus those explicitly removed. Subtracting the current number of entries gives
+    /// the number of evictions.
     admitted: u64,
-    /// One flag for each stripe (a slice of the token space). It is true if the cache might hold negative entries in
-    /// that stripe, that is, entries that record that a key does not exist.
+    /// One flag per slice of the token space, set if the cache might hold negative entries in that slice. A negative
+    /// entry records that a key does not exist.
     absences: Box<[bool; STRIPES]>,
 }
 
@@ -194,8 +195,9 @@ impl ObjectCache {
         self.segment_bytes_max = whole_parts((bytes_max / self.segments.len()) as u64);
     }
 
-    /// Frees one cleared segment, or evicts about [`CACHE_TRIM_BYTES`] if the cache exceeds its size limit. Returns
-    /// true if more remains to be freed.
+    /// Frees a bounded amount of memory, and returns true if more remains to be freed. It drops one segment left over
+    /// from `clear`, if there is one. Otherwise it evicts about [`CACHE_TRIM_BYTES`] if the cache exceeds its size
+    /// limit.
     pub(crate) fn trim(&mut self) -> bool {
         if self.discarded.pop().is_some() {
             return true;
@@ -238,7 +240,7 @@ impl ObjectCache {
         self.segments.iter().chain(&self.discarded).map(Segment::weight).sum::<u64>() as usize
     }
 
-    /// Entries that were evicted for lack of space.
+    /// Returns the number of entries that were evicted for lack of space.
     pub(crate) fn evictions(&self) -> u64 {
         self.admitted - self.segments.iter().map(Segment::len).sum::<usize>() as u64
     }

@@ -20,7 +20,7 @@ pub(crate) struct CheckedJson {
     /// The format version to write in a directory with encrypted files, if it differs from `version`. Older programs
     /// without encryption support do not know this version, so they refuse the file.
     pub(crate) encrypted: Option<u16>,
-    /// Earlier versions that are still read.
+    /// The older format versions that this program can still read.
     pub(crate) earlier: &'static [u16],
 }
 
@@ -36,7 +36,7 @@ pub(crate) enum Fault {
 }
 
 impl CheckedJson {
-    /// A format with one version.
+    /// Defines a file format that has only one version.
     pub(crate) const fn new(name: &'static str, version: u16) -> CheckedJson {
         CheckedJson { name, version, encrypted: None, earlier: &[] }
     }
@@ -45,7 +45,8 @@ impl CheckedJson {
         self.encode_in(&Keyring::PLAIN, value)
     }
 
-    /// Encodes `value` with the format version that applies to a directory whose files use `keyring`.
+    /// Encodes `value` as a file of this format. If `keyring` has keys, the file gets the version number for encrypted
+    /// directories, if the format has one.
     pub(crate) fn encode_in(self, keyring: &Keyring, value: &impl Serialize) -> Vec<u8> {
         let json = serde_json::to_string_pretty(value).expect("plain data always serializes");
         let version = self.encrypted.filter(|_| keyring.encrypts()).unwrap_or(self.version);

@@ -62,7 +62,7 @@ impl Keyring {
         self.0.is_some()
     }
 
-    /// The key for new files.
+    /// Returns the cluster key used to encrypt new files, or `None` if encryption is off.
     pub(crate) fn first(&self) -> Option<&ClusterKey> {
         self.keys().map(ClusterKeys::first)
     }
@@ -132,7 +132,7 @@ impl ClusterKeys {
         &self.path
     }
 
-    /// The key for new data.
+    /// Returns the cluster key used to encrypt new data: the first one in the key file.
     pub fn first(&self) -> &ClusterKey {
         &self.keys[0]
     }

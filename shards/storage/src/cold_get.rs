@@ -85,11 +85,10 @@ pub enum ColdStep {
 #[derive(Debug)]
 pub struct ColdGet {
     pub read: ColdRead,
-    /// The snapshot of the store's runs, taken when the get began.
+    /// A snapshot of the store's sorted files and their Bloom filters, taken when the lookup began.
     pub(crate) view: KeyFilter,
-    /// The position of the run (sorted file) that is being read, among the runs that cover the key's token. Position 0
-    /// is the oldest run. The search goes from newest to oldest, so the runs at lower positions have yet to be
-    /// searched.
+    /// The index of the sorted file that is being read, among those that cover the key's token; 0 is the oldest. The
+    /// search goes from newest to oldest, so the index counts down.
     height: usize,
     window: Range<u64>,
 }

@@ -51,7 +51,7 @@ pub enum Takes {
     Nothing,
 }
 
-/// The free space of a file system, as it affects writes.
+/// Whether a file system has enough free space and inodes to accept writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Room {
     /// The free space has not been measured yet, or the system does not report it.
@@ -73,7 +73,8 @@ pub enum Room {
         /// The number of free inodes, that is, of files that can still be created.
         free_inodes: u64,
     },
-    /// The data directory was removed, moved, replaced or locked by another process: writes would be misplaced or lost.
+    /// The data directory was removed, moved or replaced, or another process has locked it. Writes would go to the
+    /// wrong place or be lost.
     Gone,
 }
 
@@ -116,18 +117,18 @@ pub struct DiskHealth {
     room: Room,
     /// The error of the last write, sync or checkpoint, if it failed and none has succeeded since.
     refusal: Option<(DiskTrouble, String)>,
-    /// True if the log's reserved disk space may have been used since it was last refilled, and therefore needs a
-    /// refill.
+    /// True if the log's reserve (space preallocated for a full disk) may have been used, and must be allocated again.
     owes_reserve: bool,
     reserve_is_used_up: bool,
     /// When the write or sync in progress began.
     busy_since: Option<Moment>,
     /// When the disk liveness probe in progress, if any, began.
     probed_since: Option<Moment>,
-    /// Since when reads have been in progress without any of them completing.
+    /// The start of the current period in which disk reads are pending and none has completed. Used to detect a hung
+    /// disk.
     read_since: Option<Moment>,
-    /// The earliest time at which to reallocate the disk space that the log reserves for a full disk. The delay grows
-    /// each time a write fails again after such a refill. That happens on a disk that reports free space but has none.
+    /// The earliest time to reallocate the log's reserve (space preallocated for a full disk). The delay grows with
+    /// each write that fails for lack of space. This backoff handles disks that report free space but have none.
     refill_at: Moment,
     refill_after: Duration,
     retry_at: Moment,
@@ -140,7 +141,7 @@ pub struct DiskHealth {
 pub enum Attempt {
     /// An ordinary batch write.
     Commit,
-    /// A batch write that falls back on the log's reserved space if the disk is full.
+    /// A write of a log batch that may use the log's preallocated reserve if the disk is full.
     CommitFromReserve,
     Checkpoint,
 }
@@ -158,7 +159,7 @@ pub struct DiskReport {
 }
 
 impl DiskHealth {
-    /// The condition as of the last call of `look`.
+    /// Returns the disk's condition as last evaluated by `look`.
     pub fn condition(&self) -> DiskCondition {
         self.condition
     }
@@ -173,9 +174,9 @@ impl DiskHealth {
         self.probed_since = since;
     }
 
-    /// Sets the time since which disk reads have been in progress without any of them completing. Reads are tracked
-    /// because some writes must first read the stored object. On a hung disk, that read blocks, and the write that
-    /// would reveal the hang is never issued.
+    /// Sets the start of the current period in which disk reads are pending and none has completed. Reads matter for
+    /// detecting a hung disk, because some writes first read the stored object. If that read hangs, no write is issued
+    /// that could reveal the hang.
     pub fn reading(&mut self, since: Option<Moment>) {
         self.read_since = since;
     }
@@ -185,8 +186,8 @@ impl DiskHealth {
         [self.busy_since, self.probed_since, self.read_since].into_iter().flatten().min()
     }
 
-    /// Records a successful write. If the write may have used the log's reserved space, that space is marked as needing
-    /// a refill.
+    /// Records a successful write. If it may have used the log's reserve (space preallocated for a full disk), the
+    /// reserve is marked for reallocation.
     pub fn written(&mut self, attempt: Attempt) {
         self.busy_since = None;
         self.owes_reserve |= attempt == Attempt::CommitFromReserve;
@@ -200,8 +201,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records a failed write and schedules a retry. The retry is immediate if the disk is full and the log's reserved
-    /// space has not been tried yet.
+    /// Records a failed write and schedules a retry. If the disk is full and the write did not try the log's
+    /// preallocated reserve, the retry is immediate.
     pub fn refused(&mut self, attempt: Attempt, trouble: DiskTrouble, reason: String, now: Moment) {
         self.busy_since = None;
         self.refusal = Some((trouble, reason));
@@ -225,7 +226,8 @@ impl DiskHealth {
         self.retry_at = now + self.retry_after;
     }
 
-    /// Records the end of an attempt to refill the log's reserved space; `is_there` is true if the attempt succeeded.
+    /// Records the result of reallocating the log's reserve (space preallocated for a full disk). `is_there` is true on
+    /// success.
     pub fn refilled(&mut self, is_there: bool, now: Moment) {
         self.busy_since = None;
         if !is_there {
@@ -237,8 +239,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records that the log has freed disk space. `has_lent` is true if some of it may have come from the log's
-    /// reserve, the space preallocated for a full disk. The reserve must then be refilled later.
+    /// Records that the log has freed disk space. `has_lent` is true if it may have given up part of its reserve (space
+    /// preallocated for a full disk), which must then be reallocated later.
     pub fn gave_room(&mut self, has_lent: bool) {
         self.busy_since = None;
         self.owes_reserve |= has_lent;
@@ -269,7 +271,7 @@ impl DiskHealth {
         }
     }
 
-    /// True if deletes should fall back on the log's reserved space when the disk is full.
+    /// True if the disk is full, so that deletes may use the space that the log has preallocated for this case.
     pub fn uses_reserve(&self) -> bool {
         self.condition == DiskCondition::Full || matches!(self.refusal, Some((DiskTrouble::NoSpace, _)))
     }
@@ -280,8 +282,8 @@ impl DiskHealth {
         self.refusal.is_none() || self.retry_at <= now
     }
 
-    /// True if it is time to refill the log's reserve, the space preallocated for a full disk. This requires enough
-    /// free space for both the reserve and a new log segment; otherwise the reserve would be used up again immediately.
+    /// True if it is time to reallocate the log's reserve (space preallocated for a full disk). The disk must have
+    /// space for the reserve plus a new log segment. Otherwise the reserve would be used up again immediately.
     pub fn may_refill(&self, now: Moment) -> bool {
         self.owes_reserve && self.retry_at.max(self.refill_at) <= now && self.has_room_for_more()
     }
@@ -290,8 +292,8 @@ impl DiskHealth {
         self.room == Room::Unknown || (!self.room.is_little() && self.room.free_bytes() >= REFILL_FREE_BYTES)
     }
 
-    /// Returns the next time at which `look` must be called even if nothing else happens. That is when an operation in
-    /// progress would count as stalled, or when a retry is due.
+    /// Returns the next time at which `look` must re-evaluate the disk's condition. That is when a pending operation
+    /// times out as stalled, or when a retry is due.
     pub fn next_look(&self, now: Moment) -> Option<Moment> {
         let stalled_at = self.waiting_since().map(|since| since + DISK_STALLED_AFTER).filter(|at| now < *at);
         let refill_at = self.retry_at.max(self.refill_at);
@@ -308,8 +310,8 @@ impl DiskHealth {
             || bytes + CHECKPOINT_ROOM_BYTES <= self.room.free_bytes()
     }
 
-    /// True if the disk is so full that the log must release part of its reserved space. A checkpoint could free more
-    /// space, but it first has to write a few small files, which would not fit otherwise.
+    /// True if the disk is so full that the log must release part of its preallocated reserve. The released space lets
+    /// a checkpoint write a few small files, which it must do before it can free more space.
     pub fn needs_reserve_for_relief(&self) -> bool {
         self.condition == DiskCondition::Full
             && self.room != Room::Unknown
@@ -324,7 +326,7 @@ impl DiskHealth {
             DiskCondition::Full | DiskCondition::Failing => {
                 let refusal = self.refusal.as_ref().map(|(_, reason)| reason.clone());
                 let owed = || "the log's reserved disk space must be allocated again".to_owned();
-                // A missing directory explains any later failure, so it is reported first.
+                // If the data directory is gone, report that as the reason, because it explains any other failure.
                 let gone = (self.room == Room::Gone).then(|| self.room.reason()).flatten();
                 Some(gone.or(refusal).or_else(|| self.room.reason()).unwrap_or_else(owed))
             }

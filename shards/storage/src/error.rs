@@ -30,7 +30,7 @@ impl DiskTrouble {
 /// damage.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    // The error codes for a bad sector, and those with which file systems report their own corrupt blocks.
+    // The error codes that indicate a bad sector, or corruption that the file system has detected.
     let said = [Errno::IO, Errno::NODATA, Errno::UCLEAN, Errno::BADMSG, Errno::ILSEQ];
     said.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }
@@ -149,7 +149,8 @@ pub enum DirectoryError {
         path: PathBuf,
         missing: MissingKey,
     },
-    /// The directory is damaged, or the wrong one. The text gives what was expected and found, and the remedy.
+    /// The directory is damaged, or is not the expected one. The message says what was expected, what was found, and
+    /// how to fix it.
     #[error("{0}")]
     Unfit(String),
 }
@@ -201,7 +202,8 @@ impl DirectoryError {
         }
     }
 
-    /// Returns a converter for storage errors whose paths are relative to `directory`.
+    /// Returns a function that converts a `StorageError` into a `DirectoryError`. Paths in the storage error are taken
+    /// as relative to `directory`.
     pub(crate) fn within(directory: &Path) -> impl FnOnce(StorageError) -> DirectoryError {
         move |error| match error {
             StorageError::Io { action, path, source } => DirectoryError::io(action, &directory.join(path))(source),

@@ -8,7 +8,7 @@ pub struct JobProgress {
     pub keys: AtomicU64,
     /// Bytes that were read.
     pub bytes: AtomicU64,
-    /// The completed fraction of the work, scaled to [`JobProgress::WHOLE`].
+    /// The completed fraction of the work, from 0 to [`JobProgress::WHOLE`].
     pub done: AtomicU64,
 }
 

@@ -12,76 +12,76 @@ pub const OBJECT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The soft size limit of a log batch, in bytes: only the batch's last record can extend beyond it. This value is part
 /// of the log format.
 pub const BATCH_BYTES_SOFT: usize = 4 * 1024 * 1024;
-/// Target size of a batch, in bytes: no record is added once it is reached. Copying and checksumming this much blocks
-/// the core for half a millisecond.
+/// The target size of a write-ahead log batch, in bytes. Once a batch reaches it, no more records are added. Copying
+/// and checksumming this much blocks the CPU core for half a millisecond.
 pub const BATCH_BYTES_WANTED: usize = 1024 * 1024;
 /// Largest encoded batch, in bytes: the soft limit plus one record of the largest size.
 pub const BATCH_BYTES_MAX: usize = BATCH_BYTES_SOFT + OBJECT_BYTES_MAX + ROUTED_BYTES_MAX + PAGE_BYTES;
 /// Default size of a log segment, in bytes.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-/// The number of zero bytes that the log writes ahead of its end in a new segment file. The next sixty or so small
-/// batches then overwrite disk blocks that are already allocated. Syncing those batches is cheaper, because the file
-/// system need not commit its journal.
+/// The number of zero bytes written past the end of the log in a new segment file, to allocate disk blocks in advance.
+/// The next sixty or so small batches overwrite those blocks. Syncing them is then cheaper, because the file system
+/// need not commit its journal.
 pub const AHEAD_BYTES: u64 = 256 * 1024;
-/// The size limit, in bytes, for log batches that are followed by zero padding. The padding allocates disk blocks in
-/// advance, which makes later syncs cheaper. After larger batches, it would double the bytes written and benefit few
-/// syncs.
+/// Only log batches up to this size, in bytes, are followed by zero padding. The padding allocates disk blocks in
+/// advance, which makes later syncs cheaper. With larger batches, it would double the bytes written and speed up only a
+/// few syncs.
 pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
-/// The assumed size of one memtable entry in bytes, including overhead. Dividing the memtable's size limit by this
-/// gives the number of keys for which the first memtable is preallocated.
+/// The assumed size of one memtable entry in bytes, including overhead. It is used to estimate how many entries to
+/// preallocate for the first memtable.
 pub const TABLE_BYTES_EACH: usize = 1024;
 /// The target size of one segment of the object cache, in bytes. At this size, growing its hash table takes a few
 /// milliseconds, and freeing it about ten.
 pub const CACHE_SEGMENT_BYTES: usize = 128 << 20;
-/// The most segments of one object cache. In a cache that would need more, segments exceed [`CACHE_SEGMENT_BYTES`].
+/// The maximum number of segments into which an object cache is split. In a very large cache, each segment is therefore
+/// larger than [`CACHE_SEGMENT_BYTES`].
 pub const CACHE_SEGMENTS_MAX: usize = 256;
 /// Bytes that a shrinking object cache evicts in one step, which takes about a millisecond.
 pub const CACHE_TRIM_BYTES: usize = 2 << 20;
-/// The maximum number of keys for which the first memtable is preallocated, regardless of its size limit. This many
-/// keys take twelve megabytes, which are not touched until they are used.
+/// The maximum number of entries preallocated for the first memtable, however large its size limit is. They take twelve
+/// megabytes, which are not touched until they are used.
 pub const TABLE_KEYS_AHEAD_MAX: usize = 1 << 17;
-/// The number of entries that each appended record moves from an already checkpointed memtable into the object cache.
-/// Moving a few at a time avoids one long pause of the shard's event loop.
+/// The number of entries moved from the last checkpointed memtable into the object cache on each write. Moving a few at
+/// a time avoids one long pause of the shard's event loop.
 pub const SETTLE_ENTRIES: usize = 8;
-/// The maximum size, in bytes, of an object that is treated as a tombstone. An object counts as one if it has a purge
-/// time and is no larger than this. The size is enough for a tombstone with a version vector of a few dozen writers.
+/// An object that has a purge time is treated as a tombstone if it is at most this many bytes long. The size is enough
+/// for a tombstone with a version vector of a few dozen writers.
 pub const TOMBSTONE_BYTES_MAX: usize = 1024;
-/// The most reads of uncached keys in one request to the store thread.
+/// The maximum number of cache misses that a shard sends to its background store thread in one batch.
 pub const COLD_READS_MAX: usize = 1024;
-/// The size of the objects in one answer of the store thread, in bytes, at which that answer is sent even if requested
-/// reads remain. The shard can then forward the first objects while the others are being read.
+/// The store thread sends a batch of read results as soon as it holds this many bytes of objects. The shard can then
+/// forward the first objects while the rest are being read.
 pub const COLD_BYTES_WANTED: usize = 1024 * 1024;
-/// The largest disk read, in bytes, that a shard's own thread (executor) performs for a get. Larger reads are passed to
-/// the store thread. Verifying the checksums of this many bytes takes a few tenths of a millisecond.
+/// The largest disk read, in bytes, that a shard's event loop performs itself for a get. Larger reads go to the
+/// background store thread. Verifying the checksums of this many bytes takes a few tenths of a millisecond.
 pub const COLD_WINDOW_BYTES_MAX: u64 = 1024 * 1024 + 64 * 1024;
 /// The maximum size, in bytes, of the summary (key index) of a run file that a merge or a backup writes. It is limited
 /// because the summary is held in memory.
 pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
-/// The largest run of a backup, in bytes.
+/// The maximum size of one sorted file in a backup, in bytes.
 pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 /// The read-ahead size for each input file of a merge, a backup or a scrub, in bytes.
 pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
 /// Bytes that a scan reads ahead in each run.
 pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
-/// The size, in bytes, of the first read that a scan makes in the summary (key index) of a run file. It covers roughly
-/// the entries needed for one page of scan results.
+/// The number of bytes that a scan first reads from the key index of a sorted file. This is roughly enough for one page
+/// of scan results.
 pub const SCAN_FIRST_SUMMARY_BYTES: usize = 32 << 10;
-/// The number of scans whose read-ahead buffers are kept for their next page.
+/// The number of paginated scans whose read-ahead buffers are kept from one page to the next.
 pub const SCANS_REMEMBERED: usize = 8;
 /// The memory limit for the read-ahead buffers kept between scan pages, in bytes.
 pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of keys that a scan reads from the sorted store for one page of results. Reading that many delays
 /// other reads by about a millisecond.
 pub const SCAN_ENTRIES_MAX: usize = 512;
-/// The cost of starting a new token range in a scan, counted as a number of keys against the page's limit. Seeking to
-/// the start of a range in a dozen runs (sorted files) takes about as long as reading this many keys.
+/// The cost of each token range in a scan, expressed in keys and charged against the page's key limit. Seeking to the
+/// start of a range in a dozen sorted files takes about as long as reading this many keys.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
-/// The cost of skipping 16 entries that are too old for a scan of recent writes, in keys: skipping them takes as long
-/// as listing this many keys. The cost is given per 16 entries because a scan counts 16 skipped entries as one towards
-/// its page limit.
+/// The cost of skipping 16 old entries in a scan of recent writes, expressed as the number of keys that can be listed
+/// in the same time. The unit is 16 because a scan counts 16 skipped entries as one towards its page limit.
 pub const SCAN_OLD_ENTRIES_COST: usize = 4;
-/// The maximum size of the keys and objects in one scan page, in bytes; only the last object can exceed it. It is
-/// limited because each object needs a separate read.
+/// The size limit of the keys and objects in one page of scan results, in bytes. The last object may take the page over
+/// the limit. The limit exists because each object needs a separate disk read.
 pub const SCAN_BYTES_MAX: usize = 128 * 1024;
 /// Capacity of the store thread's request queue, and of its answer queue.
 pub const STORE_QUEUE_MAX: usize = 256;
@@ -89,16 +89,17 @@ pub const STORE_QUEUE_MAX: usize = 256;
 pub const DISK_RETRY_MIN: Duration = Duration::from_millis(100);
 /// Longest retry delay: service should resume soon after the disk recovers.
 pub const DISK_RETRY_MAX: Duration = Duration::from_secs(2);
-/// The free disk space, in bytes, that is required before the log refills its reserve (space preallocated for a full
-/// disk). It is the size of the reserve plus one log segment.
+/// The free disk space, in bytes, needed to reallocate the log's reserve (space preallocated for a full disk). It
+/// equals the reserve plus one log segment.
 pub const REFILL_FREE_BYTES: u64 = SEGMENT_BYTES + RESERVE_BYTES;
-/// The free disk space, in bytes, below which a full disk makes the log release part of its preallocated reserve. A
-/// checkpoint needs the released space to write its small files.
+/// If a full disk has fewer free bytes than this, the log releases part of its preallocated reserve. A checkpoint needs
+/// the released space to write its small files.
 pub const RELIEF_FREE_BYTES: u64 = 4 << 20;
-/// The log's reserved disk space never shrinks below its full size divided by this number. The remainder is enough for
-/// a few hundred batches of deletes.
+/// Sets the minimum size of the log's reserve (space preallocated for a full disk) to `1 / RESERVE_KEPT_PART` of its
+/// full size. That minimum is enough for a few hundred batches of deletes.
 pub const RESERVE_KEPT_PART: u64 = 16;
-/// Bytes that a checkpoint on a full disk needs in addition to its own size: for summary, index and manifest.
+/// The free space, in bytes, that a checkpoint needs on a full disk in addition to its data. It covers the index
+/// structures and the manifest.
 pub const CHECKPOINT_ROOM_BYTES: u64 = 1 << 20;
 /// A shard counts as stalled if a read, write or sync has not completed after this time, which is many times the
 /// latency of a busy disk.
@@ -122,21 +123,24 @@ pub const READ_ERRORS_MAX: usize = 64;
 /// The maximum number of lost log records whose keys one recovery remembers. For further lost records, it keeps only
 /// the LSNs.
 pub const LOST_RECORDS_MAX: usize = 1 << 16;
-/// The number of LSNs to skip when an unknown number of records has been lost. It is more than any log can hold.
+/// The number of log sequence numbers (LSNs) that recovery skips after losing an unknown number of records. No log can
+/// hold this many records, so no lost LSN is reused.
 pub const LSN_GAP: u64 = 1 << 32;
 /// The most file names to try when the same damaged file is set aside several times in one second.
 pub const SET_ASIDE_NAMES_MAX: u32 = 100;
 /// The default size of the log's reserved disk space, in bytes: enough for roughly ten thousand deletes on a full disk.
 pub const RESERVE_BYTES: u64 = 16 * 1024 * 1024;
-/// Longest chain of a full backup and its incremental backups; a reader keeps a block of each in memory.
+/// The maximum number of backups in a chain (a full backup and its incremental backups). Reading a chain keeps one
+/// block of each backup in memory.
 pub const BACKUP_CHAIN_MAX: usize = 128;
-/// The largest run of a backup in object storage, in bytes. An interrupted backup loses at most this much for each shard.
+/// The maximum size of one sorted file of a backup in object storage, in bytes. An interrupted backup loses at most
+/// this much progress per shard.
 pub const BUCKET_RUN_BYTES_MAX: u64 = 256 << 20;
 /// The part size of multipart uploads, in bytes, which is the minimum that S3 accepts. Each shard keeps two parts in
 /// memory.
 pub const BUCKET_PART_BYTES: usize = 5 << 20;
-/// The total read-ahead, in bytes, across all run files when a backup chain is restored from object storage, where each
-/// read is a separate request.
+/// The total size of the read-ahead buffers, in bytes, when a backup chain is restored from object storage. It is large
+/// because each read is a separate request.
 pub const BUCKET_AHEAD_BYTES: usize = 64 << 20;
 /// The number of threads that read backup manifests in parallel for a listing.
 pub const BACKUP_READERS: usize = 8;
@@ -146,9 +150,11 @@ pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;
 /// The maximum size of a backup's manifest, in bytes. It is enough for 2^16 virtual nodes with several run files each,
 /// plus a margin.
 pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// The most damaged keys or files that a report lists; all are counted.
+/// The maximum number of damaged keys or files that a backup report lists individually. Any further ones are only
+/// counted.
 pub const BACKUP_LOSSES_MAX: usize = 1000;
-/// Longest segment that a scrub reads into memory, in bytes; rondo never writes a longer one.
+/// The size of the largest log segment that a scrub (integrity check) reads into memory, in bytes. rondo never writes a
+/// larger one.
 pub const SCRUB_SEGMENT_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
 /// The most files that one walk of a data directory visits; a shard has a few hundred.
 pub const DIRECTORY_FILES_MAX: usize = 100_000;
@@ -157,48 +163,49 @@ pub const DIRECTORY_FILES_MAX: usize = 100_000;
 pub const CLUSTER_KEYS_MAX: usize = 16;
 /// Longest cluster key file, in bytes; a longer file cannot be a key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// The measured memory overhead, in bytes, of one key name in the catalogue (the index of key names) with the sled
-/// engine. It comes on top of the key's own length. sled counts only a fifth of this overhead towards its cache limit,
-/// so the catalogue bounds its memory by limiting the number of names.
+/// The measured memory overhead, in bytes, of one entry in the catalogue (the index of key names) when it is stored in
+/// sled. sled's own cache limit accounts for only a fifth of this. The catalogue therefore bounds its memory by
+/// limiting the number of entries.
 pub const CATALOGUE_NAME_BYTES: u64 = 512;
-/// The ratio that defines a small keyspace: all other keyspaces together must have at least this many times as many
-/// keys. The catalogue (the index of key names) holds all names of a small keyspace. The keys of any other keyspace are
-/// listed by scanning the whole store, which reads at most nine times that keyspace's size.
+/// A keyspace counts as small if all other keyspaces together are at least this many times larger, by key count. The
+/// catalogue (the index of key names) holds all names of a small keyspace. Any other keyspace is listed by scanning the
+/// whole store, which reads at most nine times that keyspace's size.
 pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
-/// Sets the minimum size of the sample of key names that the catalogue keeps for a large keyspace. The minimum is the
-/// maximum sample size divided by this number, which gives 128 names. A sample of that size estimates the key count
-/// with an error of 10%. If the sample shrinks further, the keyspace is sampled again.
+/// Sets the minimum size of a large keyspace's sample of key names to `1 / CATALOGUE_THIN_SAMPLE_PART` of the maximum,
+/// that is, 128 names. A sample of that size estimates the key count with an error of 10%. If the sample shrinks
+/// further, the keyspace is sampled again.
 pub const CATALOGUE_THIN_SAMPLE_PART: u32 = 16;
 /// The maximum number of token ranges that the catalogue (the index of key names) records as out of date in its header.
 /// Beyond that, neighbouring ranges are merged.
 pub const CATALOGUE_STALE_RANGES_MAX: usize = 256;
 /// The maximum number of token ranges that one change of the store marks as out of date in the catalogue (the index of
-/// key names). A small number is enough, because a bulk import adds the keys of only a few virtual nodes at a time.
+/// key names). A few are enough, because a bulk import covers only a few virtual nodes at a time.
 pub const CATALOGUE_CHANGE_RANGES_MAX: usize = 32;
-/// The longest time for which the catalogue (the index of key names) pauses its background work after a failure or a
-/// scan of the store. The unit is one background step of the catalogue; this many steps take about a minute.
+/// The longest pause in the background work of the catalogue (the index of key names) after a failure or a scan of the
+/// store. It is counted in background steps, and amounts to about a minute.
 pub const CATALOGUE_REST_STEPS_MAX: u32 = 600;
-/// How long the catalogue (the index of key names) waits before it restores its *seal*, the on-disk marker that says it
-/// is up to date. The delay exists because a bulk import would remove the seal again and again. The unit is one
-/// background step of the catalogue; this many steps take about a second. A crash while the seal is missing causes a
-/// rebuild of the catalogue.
+/// The delay before the catalogue (the index of key names) restores the on-disk marker that it is up to date. It is
+/// counted in background steps, and amounts to about a second. Without it, a bulk import would remove the marker again
+/// and again. A crash while the marker is missing causes a rebuild of the catalogue.
 pub const CATALOGUE_UNSEALED_STEPS_MAX: u32 = 10;
-/// The maximum number of small named values that a shard can save in its catalogue database.
+/// The maximum number of small metadata values, such as repair progress, that a shard can save in its embedded
+/// database.
 pub const CATALOGUE_VALUES_MAX: usize = 16;
-/// The size limit of all named values of a catalogue together, in bytes. The values stay in memory.
+/// The maximum total size, in bytes, of the small metadata values that a shard saves in its embedded database. They are
+/// also held in memory.
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 5 << 20;
-/// The number of memtable entries that a shard samples at a time, to include recent writes in the key count of each
-/// keyspace. Sampling this many takes a few hundred microseconds.
+/// The number of memtable entries sampled in one step, which takes a few hundred microseconds. The sample lets each
+/// keyspace's key count include recent writes.
 pub const RECENT_KEYS_STEP: usize = 2048;
-/// The maximum number of keys per keyspace in the sample of a memtable. The sampled keys are looked up in the catalogue
-/// (the index of key names), so that key counts include recent writes. Each lookup takes a few microseconds.
-/// `RECENT_KEYS_MAX` limits the total over all keyspaces.
+/// The maximum number of memtable keys sampled per keyspace, so that key counts can include recent writes. Each sampled
+/// key costs a lookup of a few microseconds in the index of key names. `RECENT_KEYS_MAX` limits the total over all
+/// keyspaces.
 pub const RECENT_KEYSPACE_KEYS_MAX: usize = 4096;
 pub const RECENT_KEYS_MAX: usize = 2 * RECENT_KEYSPACE_KEYS_MAX;
 
 const _: () = assert!(BATCH_BYTES_WANTED <= BATCH_BYTES_SOFT);
-// The wounds file must fit the size limit: each wound (lost range) takes half a kilobyte for field names and numbers,
-// and each byte of its text up to six bytes in JSON.
+// The file that lists the lost ranges must fit its size limit. In JSON, each range takes half a kilobyte for field
+// names and numbers, plus up to six bytes per byte of its description.
 const _: () = assert!(WOUNDS_MAX * (512 + 6 * WOUND_TEXT_BYTES_MAX) < MIRRORED_BYTES_MAX);
 const _: () = assert!(BATCH_BYTES_MAX as u64 + (PAGE_BYTES as u64) < SEGMENT_BYTES / 4);
 
@@ -210,9 +217,10 @@ pub struct StoreLimits {
     pub memtable_bytes_max: usize,
     /// Size of the object cache, overhead included.
     pub cache_bytes_max: usize,
-    /// Log bytes since the last checkpoint at which a checkpoint is due, even if the memtable is small.
+    /// A checkpoint is due once the log has grown by this many bytes since the last one, even if the memtable is small.
     pub log_bytes_max: u64,
-    /// The store counts as overloaded once this many bytes of appended records are waiting to be put into a log batch.
+    /// The backpressure limit of the write-ahead log, in bytes. The store counts as overloaded once this much data is
+    /// waiting for a log batch.
     pub pending_bytes_max: usize,
 }
 
@@ -230,18 +238,19 @@ impl Default for StoreLimits {
 /// Size limits of the runs of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RunLimits {
-    /// The maximum size of one output file (*piece*) of a compaction, in bytes. Writing a file of this size takes a few
-    /// seconds, during which other merges wait.
+    /// The maximum size of one output file of a compaction, in bytes. Writing a file of this size takes a few seconds,
+    /// during which other compactions wait.
     pub piece_bytes: u64,
     /// The number of runs of similar size that triggers a merge.
     pub runs_merged: usize,
-    /// The size, in bytes, of one block of the summary (full key index) of a run file. Such a block is called a
-    /// *stretch*. If a run has no sparse index, a key lookup in it reads one block.
+    /// The size, in bytes, of one block (*stretch*) of a sorted file's full key index. If the file has no sparse index,
+    /// a key lookup reads one such block.
     pub stretch_bytes: usize,
 }
 
 impl RunLimits {
-    /// The size below which compaction treats all runs as equally large, because merging them is very cheap.
+    /// Returns the size, in bytes, below which compaction treats all sorted files as equally large, because merging
+    /// them is very cheap.
     pub(crate) fn small_run_bytes(&self) -> u64 {
         (self.piece_bytes / 512).max(1)
     }
@@ -278,14 +287,14 @@ pub struct CatalogueLimits {
     /// A keyspace with at most this many keys has all its key names in the catalogue, regardless of the size of the
     /// other keyspaces.
     pub tiny_keys_max: u32,
-    /// The maximum number of key names in the sample of a large keyspace. A sample usually has at least half as many,
-    /// which gives a standard error of 3%.
+    /// The maximum number of key names sampled from a large keyspace to estimate its key count. A sample usually has at
+    /// least half this many, which gives a standard error of 3%.
     pub sample_max: u32,
-    /// The maximum number of keys that the catalogue (the index of key names) reads from the sorted store in one step
-    /// of its background work.
+    /// The maximum number of keys read from the sorted store in one background step of the catalogue (the index of key
+    /// names).
     pub step_keys: usize,
-    /// The maximum number of key names that the catalogue inserts in one step of its background work. A step deletes at
-    /// most four times as many.
+    /// The maximum number of names inserted in one background step of the catalogue (the index of key names). A step
+    /// deletes at most four times as many.
     pub step_names: usize,
 }
 
@@ -302,8 +311,8 @@ impl CatalogueLimits {
         }
     }
 
-    /// The disk usage, in bytes, above which the catalogue's engine is rebuilt. sled's files take up to five times the
-    /// size of their content.
+    /// Returns the disk usage, in bytes, above which the catalogue's embedded database is discarded and rebuilt. The
+    /// limit allows for sled's files, which take up to five times the size of their content.
     pub(crate) fn disk_bytes_max(&self) -> u64 {
         self.space_bytes.saturating_mul(8).saturating_add(256 << 20)
     }

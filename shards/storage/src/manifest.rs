@@ -20,11 +20,11 @@ const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and report
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     pub shard: u16,
-    /// The LSN up to which the sorted store durably holds all records.
+    /// The last checkpointed log sequence number (LSN): the sorted store durably holds all records up to it.
     #[serde(with = "LsnNumber")]
     pub upto: Lsn,
-    /// An upper bound on the timestamps that the hybrid logical clock has issued. Such bounds are written to the log,
-    /// and this is the largest one up to LSN `upto`.
+    /// An upper bound on the timestamps that the hybrid logical clock has issued, as of LSN `upto`. It is the largest
+    /// such bound written to the log up to that point.
     pub hlc_bound: u64,
     /// The first LSN of the oldest log segment that must exist. `Lsn(0)` means that no segment is required.
     #[serde(with = "LsnNumber")]
@@ -40,9 +40,9 @@ pub struct Manifest {
     pub is_sealed: bool,
     /// True if the shard has recorded data losses. The file `wounds`, which lists them, must then exist.
     pub is_wounded: bool,
-    /// A version number for the `wounds` file, which lists the ranges with lost data. It is incremented before each
-    /// change of that file. Other saved state, such as repair progress, records this number. If the numbers differ at
-    /// startup, that state may predate a data loss.
+    /// The version number of the `wounds` file, which lists the ranges with lost data. It is incremented before each
+    /// change of that file. Saved repair progress includes this number. A mismatch at startup means that the saved
+    /// progress may predate a data loss.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }
@@ -97,8 +97,8 @@ impl Manifest {
         Ok(choice)
     }
 
-    /// Durably increments `wounds_noted`, the count of changes to the shard's list of data losses. Must be called
-    /// before each change of that list.
+    /// Durably increments `wounds_noted`, the version number of the shard's list of data losses. Must be called before
+    /// each change of that list.
     pub(crate) async fn count_wounds<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
         let next = Manifest { wounds_noted: self.wounds_noted + 1, ..self.clone() };
         next.write(disk).await?;

@@ -21,15 +21,15 @@ use hashbrown::HashTable;
 use std::sync::{Arc, Mutex, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The memory overhead of one memtable entry, in bytes. It covers the entry's share of a vector that may be half empty,
-/// its slot in the hash index, and the headers of two heap allocations.
+/// The memory overhead of one memtable entry, in bytes. It covers the entry's hash index slot, two allocation headers,
+/// and the entry itself. The entry counts twice, because its vector may be half empty.
 pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 2 * size_of::<Entry>() + 64;
 
-/// The number of leading token bits that select a stripe (a token range with its own list of entries). A full memtable
-/// of 1 KB objects has about ten entries per stripe.
+/// The memtable splits the token ring into `2^STRIPE_BITS` equal ranges (*stripes*), each with its own list of entries.
+/// A full memtable of 1 KB objects has about ten entries per stripe.
 const STRIPE_BITS: u32 = 12;
 
-/// Marks the end of a stripe's linked list.
+/// The entry index that marks the end of a linked list of memtable entries.
 const NONE: u32 = u32::MAX;
 
 fn stripe_of(token: u128) -> usize {
@@ -54,8 +54,8 @@ impl TokenHash {
         TokenHash((seeds.hash_one(token) >> 32) as u32)
     }
 
-    /// Widens the hash to 64 bits for the hash index. It is repeated in both halves, because the index uses both the
-    /// highest and the lowest bits.
+    /// Widens the 32-bit hash to 64 bits by repeating it in both halves. The memtable's hash index needs this, because
+    /// it uses both the highest and the lowest bits.
     fn for_index(self) -> u64 {
         u64::from(self.0) << 32 | u64::from(self.0)
     }
@@ -119,7 +119,7 @@ impl Entry {
         self.was_read.load(Ordering::Relaxed)
     }
 
-    /// True if the object is well-formed. A successful `check` is remembered until the object changes.
+    /// True if the object is well-formed according to `check`. A positive result is cached until the object changes.
     #[inline]
     pub(crate) fn is_valid(&self, check: fn(&Bytes) -> bool) -> bool {
         if self.is_checked.load(Ordering::Relaxed) {
@@ -161,10 +161,11 @@ struct Slot {
 pub(crate) struct Memtable {
     entries: Vec<Entry>,
     index: HashTable<Slot>,
-    /// For each stripe (token range), the head of its linked list: the index of its most recently inserted entry.
+    /// The heads of the linked lists of entries, one list per token range (*stripe*). Each head is the index of the
+    /// entry inserted last in that range.
     stripes: Box<[u32]>,
-    /// For each stripe (token range), a bit mask of the keyspaces that have entries in it; see [`keyspace_bit`].
-    /// Listing the keys of a keyspace skips the stripes in which its bit is not set.
+    /// For each token range (*stripe*), a bit mask of the keyspaces that have entries in it; see [`keyspace_bit`]. It
+    /// lets a listing skip the ranges that have no keys of the requested keyspace.
     keyspaces: Box<[u64]>,
     bytes: usize,
     /// The count, total size and latest purge time of the purgeable objects that were put into this memtable. A purge
@@ -200,7 +201,8 @@ impl Memtable {
     /// Resets an emptied memtable so that its allocations can be reused. Freeing them would take about a millisecond.
     pub(crate) fn into_room(mut self) -> Memtable {
         assert_eq!(self.len(), 0, "a table that holds something is not reused");
-        // Removing the entries one by one has left deletion markers in the index, which would count towards its load.
+        // Clear the hash index although it is empty: removing entries one by one has left deletion markers, which count
+        // towards its load factor.
         self.index.clear();
         self.keyspaces.fill(0);
         (self.purgeable, self.last_delete) = Default::default();
@@ -226,8 +228,8 @@ impl Memtable {
         Some(&self.entries[slot.place as usize])
     }
 
-    /// Stores a copy of `object` under `key`, or a removal if `object` is `None`. Returns a shared handle on the routed
-    /// key (keyspace and key), and a flag that is true if the key is new in this memtable.
+    /// Stores a copy of `object` under `key`; `None` records a removal. Returns a shared copy of the key with its
+    /// keyspace prefix, and whether the key is new in this memtable.
     pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (Arc<[u8]>, bool) {
         let purge_at = object.map_or(0, purge_at);
         self.purgeable.add(purge_at, 0);
@@ -312,8 +314,8 @@ impl Memtable {
         self.entries.get(place as usize)
     }
 
-    /// The deletes written after `since` and up to `upto`: removed keys, and small objects with a purge time, such as
-    /// tombstones.
+    /// Returns the deletes with an LSN above `since` and at most `upto`. A delete is either a removed key, or a small
+    /// object with a purge time, such as a tombstone.
     pub(crate) fn deletes(&self, since: Lsn, upto: Lsn) -> impl Iterator<Item = &Entry> {
         let is_delete = |object: &Bytes| object.len() <= TOMBSTONE_BYTES_MAX && purge_at(object) != 0;
         let is_new = move |entry: &&Entry| since < entry.lsn && entry.lsn <= upto;
@@ -345,9 +347,9 @@ pub struct FrozenMemtable {
     pub(crate) table: Memtable,
     pub(crate) last_lsn: Lsn,
     pub(crate) hlc_bound: u64,
-    /// The previous frozen memtable, if some of its entries were never moved into the object cache. Freeing up to tens
-    /// of thousands of objects would stall the shard's thread. The old memtable is therefore attached here, and the
-    /// thread that writes this checkpoint frees it.
+    /// The previous frozen memtable, if it still has entries that were never moved into the object cache. It is
+    /// attached here so that the thread writing this checkpoint frees it. Freeing tens of thousands of objects would
+    /// stall the shard's own thread.
     leftover: Mutex<Option<Arc<FrozenMemtable>>>,
 }
 
@@ -361,13 +363,14 @@ impl FrozenMemtable {
         FrozenMemtable { table, last_lsn, hlc_bound, leftover: Mutex::new(leftover) }
     }
 
-    /// Creates an empty memtable. Checkpointing it only advances the sorted store's durable LSN to `upto`.
+    /// Creates an empty frozen memtable. Checkpointing it writes no keys, but advances the sorted store's durable LSN
+    /// to `upto`.
     pub(crate) fn of_nothing(upto: Lsn) -> Arc<FrozenMemtable> {
         Arc::new(FrozenMemtable::new(Memtable::default(), upto, 0, None))
     }
 
-    /// Returns the entries in ring order, for writing to the sorted store. Also frees what is left of the previous
-    /// frozen memtable, so that the shard's thread does not have to.
+    /// Returns the entries in token order, for writing to the sorted store. As a side effect, frees any remains of the
+    /// previous frozen memtable, to keep that work off the shard's thread.
     pub(crate) fn in_ring_order(&self) -> impl Iterator<Item = SortedEntry<'_>> {
         drop(self.leftover.lock().unwrap_or_else(PoisonError::into_inner).take());
         self.table.sorted().into_iter().map(|place| {
@@ -381,8 +384,8 @@ impl FrozenMemtable {
         self.last_lsn
     }
 
-    /// An upper bound on the timestamps that the hybrid logical clock has issued. Such bounds are written to the log,
-    /// and this is the largest one up to `last_lsn`.
+    /// Returns an upper bound on the timestamps that the hybrid logical clock has issued, as of `last_lsn`. It is the
+    /// largest such bound written to the log up to that point.
     pub fn hlc_bound(&self) -> u64 {
         self.hlc_bound
     }
@@ -396,7 +399,8 @@ impl FrozenMemtable {
         self.table.len()
     }
 
-    /// True if the memtable has no keys. It may still carry an upper bound for the hybrid logical clock.
+    /// True if the memtable has no keys. Even then, its `hlc_bound` (a bound on issued timestamps) may have to be
+    /// saved.
     pub fn is_empty(&self) -> bool {
         self.table.len() == 0
     }

@@ -21,9 +21,9 @@ use std::io;
 pub(crate) struct MirroredFile {
     /// The format of the main file and of its copy. The format's name is also the main file's name.
     pub(crate) format: CheckedJson,
-    /// The number of zero bytes with which each copy of the file is padded, so that a longer value fits later. If this
-    /// is set and the disk has no space for a new file, the old file is overwritten in place. `None` disables both the
-    /// padding and the overwriting.
+    /// The zero padding, in bytes, that lets the file be updated on a full disk. If there is no space for a new file,
+    /// the old one is overwritten in place, and a longer value can use the padding. `None` disables both the padding
+    /// and the overwriting.
     pub(crate) growth_bytes: Option<usize>,
 }
 
@@ -94,15 +94,15 @@ impl MirroredFile {
         self.write_each(disk, &Keyring::PLAIN, |_| value).await
     }
 
-    /// Like `write`, but the value is computed separately for each of the two files by `value_for`. `keyring` only
-    /// selects the format version.
+    /// Like `write`, but calls `value_for` once for each of the two copies, so that the value can depend on the file
+    /// that holds it. `keyring` only selects the format version.
     pub(crate) async fn write_each<D: Disk, T: Serialize>(
         self,
         disk: &D,
         keyring: &Keyring,
         value_for: impl Fn(&D::File) -> T,
     ) -> Result<(), StorageError> {
-        // If neither file can be read, any sequence number will do.
+        // Continue from the stored sequence number. If neither copy is readable, start again from 0.
         let before = self.read::<D, IgnoredAny>(disk).await.map_or(0, |choice| choice.sequence);
         let growth_bytes = self.growth_bytes.unwrap_or(0);
         let content_for = |file: &D::File| {
@@ -124,8 +124,8 @@ impl MirroredFile {
         Ok(())
     }
 
-    /// Reads both copies of the file, and picks the newest valid one. Fails if either has an unknown format version. If
-    /// the disk can read neither copy, this is an error and not damage, because a later read might succeed.
+    /// Reads both copies of the file, and picks the newest valid one. Fails if either has an unknown format version.
+    /// Also fails, rather than reporting damage, if both reads hit a disk error, because a later read might succeed.
     pub(crate) async fn read<D: Disk, T: DeserializeOwned>(self, disk: &D) -> Result<Choice<T>, StorageError> {
         let (mut good, mut bad, mut unreadable, mut is_plain) = (Vec::new(), Vec::new(), Vec::new(), false);
         for path in self.paths() {
@@ -152,7 +152,7 @@ impl MirroredFile {
         let is_one_missing = good.len() + bad.len() == 1;
         let is_uneven =
             is_plain || is_one_missing || !bad.is_empty() || good.iter().any(|one| one.sequence != good[0].sequence);
-        // On a tie, prefer the main file.
+        // Pick the copy with the highest sequence number. `rev` makes the main file win a tie.
         let newest = good.into_iter().rev().max_by_key(|found| found.sequence);
         let (value, sequence) = newest.map_or((None, 0), |newest| (Some(newest.content), newest.sequence));
         Ok(Choice { value, sequence, bad, is_one_missing, is_uneven })

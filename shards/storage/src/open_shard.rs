@@ -32,9 +32,8 @@ pub struct OpenShard {
 /// Opens and recovers the shard in `path`, creating missing files. Call it from a thread that is not pinned to a core,
 /// because the threads of the sorted store inherit its CPU affinity.
 ///
-/// Damaged data is not an error: the losses are listed in the recovery report and in the shard's wounds (lost ranges).
-/// A full or failing disk is an error, and so is a directory of another shard or format version, which is left
-/// unchanged.
+/// Damaged data is not an error: the losses are listed in the recovery report and in the shard's list of lost ranges. A
+/// full or failing disk is an error. So is a directory of another shard or format version, which is left unchanged.
 pub fn open_shard(path: &Path, store: &StoreConfig, options: RecoverOptions) -> Result<OpenShard, StorageError> {
     let (disk, runs) = (open_disk(path, &store.keyring)?, open_store(path, store)?);
     let home = Box::new(DirectoryHome::new(path, store.engine, store.cache_bytes));
@@ -54,15 +53,16 @@ pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore
     RunStore::on(open_disk(&path, keyring)?).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
-/// Durably turns a directory that already contains run files into a shard, by writing its manifest and its wounds (lost
-/// ranges).
+/// Creates a shard from a directory that already contains sorted files. Durably writes the shard's manifest and
+/// `wounds`, its list of ranges with lost data.
 pub(crate) fn found_shard(
     path: &Path,
     keyring: &Keyring,
     manifest: Manifest,
     wounds: &Wounds,
 ) -> Result<(), StorageError> {
-    // Checkpoint an empty table, so that the store's last LSN is recorded even if no existing run file records it.
+    // Checkpoint an empty memtable to advance the store's last LSN to `manifest.upto`. The existing files might not
+    // record that LSN.
     write_checkpoint(&mut open_runs(path, keyring)?, &FrozenMemtable::of_nothing(manifest.upto))?;
     let (disk, is_wounded) = (open_disk(path, keyring)?, !wounds.is_empty());
     if is_wounded {

@@ -26,24 +26,28 @@ pub enum StorageBug {
     KeptOutlivesObject,
     /// Planted bug: a Bloom filter file is accepted by its name alone, even if it belongs to another run.
     ForeignFilterCounts,
-    /// Planted bug: a shard never replaces its initial Bloom filter. Keys that are stored later are therefore reported
+    /// Planted bug: a shard keeps using the Bloom filters that it loaded at startup, so keys stored later are reported
     /// as absent.
     OutdatedFilterKept,
-    /// Planted bug: a bulk export to another replica includes stored records that the source's memtable has superseded.
+    /// Planted bug: a bulk export to another replica sends outdated records from disk, although the memtable has newer
+    /// ones.
     ReplacedIsExported,
-    /// Planted bug: after a change of the shard count, each shard treats all keys in the old files as its own.
+    /// Planted bug: after a change of the shard count, a shard treats all keys in the inherited files as its own, even
+    /// those of other shards.
     ForeignVnodesCount,
-    /// Planted bug: objects that bypass the log, as in a bulk import, are not added to the catalogue of key names.
+    /// Planted bug: a bulk import, which bypasses the log, does not add its keys to the catalogue (the index of key
+    /// names).
     FillBypassesCatalogue,
-    /// Planted bug: a catalogue of key names that has rolled back to an earlier state is treated as current.
+    /// Planted bug: the catalogue (the index of key names) is trusted at startup even if its database has rolled back
+    /// to an earlier state.
     OutdatedCatalogueCounts,
-    /// Planted bug: the result of a disk read that began before a checkpoint is still trusted afterwards, and is
-    /// cached.
+    /// Planted bug: a disk read that overlaps a checkpoint is trusted and cached, although its result may be outdated.
     StaleReadCached,
-    /// Planted bug: a get does not verify the neighbouring records that it passes while searching for its key.
+    /// Planted bug: while searching a sorted file for a key, a get does not verify the checksums of the records that it
+    /// skips.
     PassedRecordUnchecked,
-    /// Planted bug: one of a merge's several output files claims to cover the merge's whole token range. It thereby
-    /// hides the input records that have not been copied yet.
+    /// Planted bug: one output file of a compaction claims the compaction's whole token range. It thereby hides the
+    /// input records that are not copied yet.
     CutLeavesGap,
     /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
     PurgeUncoversOlder,

@@ -1,9 +1,9 @@
-//! Purge times, which determine when an object can be removed from the store.
+//! Computes an object's *purge time*: the time from which compaction may drop it, for example because it is a
+//! tombstone.
 //!
-//! A store's purge *horizon* is the time up to which purging is allowed. Once the horizon reaches an object's purge
-//! time, the object is obsolete and compaction drops it. Purge times are stored in the summary (key index) of a run,
-//! which has a checksum. Every program that writes or rebuilds a summary must therefore compute the same purge time for
-//! an object.
+//! Compaction drops an object once the store's purge *horizon*, an advancing cutoff time, reaches the object's purge
+//! time. Purge times are stored in the checksummed key index of each sorted file. Every program that writes or rebuilds
+//! such an index must therefore compute the same purge time for an object.
 
 /// The purge time of an encoded object; 0 means never.
 pub(crate) fn purge_at(object: &[u8]) -> u64 {
@@ -16,12 +16,12 @@ pub(crate) fn purge_at(object: &[u8]) -> u64 {
 pub(crate) struct Purgeable {
     pub(crate) count: u32,
     pub(crate) bytes: u64,
-    /// The latest purge time among the counted objects.
+    /// The time from which compaction may drop all of the counted objects: the latest of their purge times.
     pub(crate) latest: u64,
 }
 
 impl Purgeable {
-    /// Counts an object if it has a purge time.
+    /// Adds an object of `bytes` bytes to the totals, unless `purge_at` is 0, which means that it is never purged.
     pub(crate) fn add(&mut self, purge_at: u64, bytes: u32) {
         if purge_at != 0 {
             (self.count, self.bytes) = (self.count.saturating_add(1), self.bytes + u64::from(bytes));
@@ -29,8 +29,8 @@ impl Purgeable {
         }
     }
 
-    /// Returns the number of counted objects that cannot be purged yet at the time `horizon`. Only the latest purge
-    /// time is known, so the result is either all of the objects or none.
+    /// Returns how many of these objects compaction cannot drop yet at the cutoff time `horizon`. Only the latest purge
+    /// time is tracked, so the result is either all of the objects or none.
     pub(crate) fn waiting(&self, horizon: u64) -> u64 {
         if horizon < self.latest { self.count.into() } else { 0 }
     }

@@ -17,8 +17,8 @@ pub enum LogRecord<'a> {
         token: u128,
         /// The routed key: `u16 keyspace length | keyspace | key`.
         routed: &'a [u8],
-        /// The encoded object. The buffer is held until the record is in the log. The memtable takes a copy, because a
-        /// slice would keep the whole buffer alive.
+        /// The encoded object. Its buffer is kept only until the record is written to the log. The memtable stores a
+        /// copy, because a slice would keep the whole buffer alive.
         object: Bytes,
     },
     /// Removes the object of a key.

@@ -52,8 +52,8 @@ pub type OnProgress<'a> = &'a (dyn Fn(u16) -> ControlFlow<()> + Sync);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayoutReport {
-    /// True if acknowledged data was found missing. The node then needs a new incarnation number, so that it never
-    /// reuses a version ID.
+    /// True if the change of the shard count found that acknowledged data was lost. The node then needs a new
+    /// incarnation number, so that it never reuses a version ID.
     pub has_lost: bool,
     /// The error message if the old layout (set of shard directories) could not be removed. The next startup then
     /// removes it.
@@ -67,7 +67,7 @@ pub enum RelayoutError {
     #[error("shard {shard} of the {layout} layout: {error}; the node keeps its previous number of shards")]
     Shard {
         shard: u16,
-        /// The layout that the shard belongs to: `old` or `new`.
+        /// `old` for a shard from before the change of the shard count, `new` for one that is being built.
         layout: &'static str,
         error: StorageError,
     },
@@ -76,7 +76,7 @@ pub enum RelayoutError {
         "resharding was interrupted; the node keeps its previous number of shards, and the next attempt starts over"
     )]
     Interrupted,
-    /// An error of the data directory as a whole.
+    /// An error that concerns the whole data directory rather than one shard.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
 }
@@ -136,7 +136,7 @@ fn build(
     for shard in 0..shards {
         step()?;
         let share = Share::of_shard(directory.identity().vnode_bits, shard, shards);
-        // Give each new shard its own lineage (the ID of its log history).
+        // Give each new shard a distinct ID for its log history (*lineage*), by mixing the shard number into the salt.
         let manifest = Manifest::new(shard, options.salt.wrapping_add(u64::from(shard) << 48), Lsn(0));
         link(&sources, share, &directory.shard_path_in(next, shard), directory.keyring(), manifest)
             .map_err(failed(shard, "new"))?;
@@ -179,8 +179,8 @@ impl Source {
     }
 }
 
-/// Creates a new shard in `path` from hard links to the run files of the old shards. `share` is the set of vnodes that
-/// the new shard owns.
+/// Creates a new shard in `path` by hard-linking the sorted files of the old shards. `share` is the set of virtual
+/// nodes that the new shard owns.
 fn link(
     sources: &[Source],
     share: Share,
@@ -194,13 +194,14 @@ fn link(
     let disk = open_disk(&store, keyring)?;
     for source in sources {
         let Some(common) = source.share.and(&share) else { continue };
-        // Renumber the positions of this old shard's runs so that they keep their order and come after the runs of the
-        // previous old shards.
+        // A sorted file's *position* orders it by age. Renumber this old shard's files so that they keep their order,
+        // and follow the files of the previous old shards.
         let borders = source.runs.iter().flat_map(|run| [run.area.first - 1, run.area.last]);
         let borders: Vec<u32> = borders.collect::<BTreeSet<u32>>().into_iter().collect();
         let position = |border: u32| positions + borders.partition_point(|other| *other < border) as u32;
         for run in &source.runs {
-            // Exclude vnodes that were already invalid in the old shard: another shard has newer data for them.
+            // If this file is inherited from an earlier change of the shard count, use only the virtual nodes that were
+            // valid in it. Another shard has newer data for the rest.
             let counts = run.shared.map_or(Some(common), |shared| shared.share.and(&common));
             let Some(share) = counts else { continue };
             number += 1;
@@ -209,7 +210,8 @@ fn link(
             let old = source.store.join(run.to_string());
             fs::hard_link(&old, store.join(name.to_string()))
                 .map_err(StorageError::io("link", &old.display().to_string()))?;
-            // Index files cover all keys of the run, so they can be shared. The new shard rebuilds a missing one.
+            // Link the file's Bloom filter and sparse index too. They cover all its keys, so any shard can use them. If
+            // one is missing, the new shard rebuilds it.
             for (from, to) in index_files(run).into_iter().zip(index_files(&name)) {
                 match fs::hard_link(source.store.join(&from), store.join(to)) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -224,16 +226,18 @@ fn link(
     }
     let failed = |error: io::Error| StorageError::io("sync", &store.display().to_string())(error);
     run_ready(disk.sync_dir("")).map_err(failed)?;
-    // Fill the gaps left by the runs that were not linked with empty runs, so that they do not count as lost.
+    // Sorted files that were not linked leave gaps in the store. Fill the gaps with empty files, so that they are not
+    // reported as lost data.
     open_runs(path, keyring)?.forget_losses()?;
     found_shard(path, keyring, Manifest { upto, end: upto, hlc_bound, ..manifest }, &wounds)
 }
 
-/// Splits a wound (a range with lost data) into the parts that fall within the vnodes of `share`. The number of missing
-/// keys is kept only if the wound is within a single vnode.
+/// Clips a token range with lost data (`wound`) to the virtual nodes in `share`, and returns the resulting pieces. The
+/// count of missing keys is kept only if the whole range is within one virtual node.
 fn parts(wound: &Wound, share: Share) -> Vec<Wound> {
     if wound.cause == WoundCause::NewDirectory {
-        // The wound of a new directory need not be split, because it casts no doubt on any stored object.
+        // This entry only says that the directory is new and lacks the other replicas' data. It marks no stored object
+        // as outdated, so it needs no clipping.
         return vec![wound.clone()];
     }
     let part = |(first, last): (u128, u128)| {

@@ -13,8 +13,8 @@ use core::ops::Range;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that are fetched when an object is opened: enough for the header of an encrypted file, a run's first page, or
-/// most manifests.
+/// The number of bytes fetched from the start of an object when it is opened. This covers an encryption header, the
+/// first page of a sorted file, and most manifests.
 const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
 
 /// An object storage client for the objects below one prefix of a bucket. Names are relative to the prefix, with `/` as
@@ -68,12 +68,12 @@ enum Mode {
 #[derive(Default)]
 struct Parts {
     first: Vec<u8>,
-    /// The buffer for the part of the multipart upload that is being filled; `last_index` is the index of that part.
-    /// Part 0 does not use this buffer, because it is kept in `first`.
+    /// The buffer of the upload part that is being filled, which has the index `last_index`. Part 0 is buffered in
+    /// `first` instead.
     last: Vec<u8>,
     last_index: usize,
     upload: Option<Box<dyn MultipartUpload>>,
-    /// Length and CRC-32C of the parts that were sent.
+    /// The total length and the CRC-32C of the parts uploaded so far.
     sent: (usize, u32),
 }
 

@@ -16,8 +16,7 @@ use std::sync::Arc;
 pub struct Chain {
     pub(super) repository: Repository,
     links: Vec<BackupManifest>,
-    /// For each backup in the chain, the cluster key under which that backup is encrypted. The order is that of
-    /// `links`.
+    /// The encryption state of each backup, in the order of `links`: unencrypted, or which cluster key it uses.
     keys: Vec<Wrapped>,
 }
 
@@ -61,9 +60,8 @@ impl Chain {
         self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Checks whether a new incremental backup can build on this chain of backups. Returns `None` if it can, and
-    /// otherwise the reason against it. In a chain with many files, only a sample of the files is verified; `seed`
-    /// selects the sample.
+    /// Returns the reason why a new incremental backup cannot build on this backup chain, or `None` if it can. In a
+    /// large chain only a sample of the files is verified; `seed` selects the sample.
     ///
     /// # Errors
     /// The backup directory or bucket cannot currently be read.
@@ -104,7 +102,7 @@ impl Chain {
         Ok(None)
     }
 
-    /// Opens the directory of the backup `link` as a disk.
+    /// Returns a handle for accessing the files of `link`, which is one backup of this chain.
     pub(super) fn disk_of(&self, link: &BackupManifest) -> BackupDisk {
         BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
     }
@@ -133,8 +131,8 @@ fn unusable(id: &str, what: &str) -> BackupError {
     BackupError::unfit(format!("backup {id} cannot be used: {what}"))
 }
 
-/// Checks that `child` is a valid increment of `parent`: both cover the same node and keyspaces, and each shard of
-/// `child` begins at the log position where it ends in `parent`.
+/// Checks that the incremental backup `child` continues the backup `parent`. Both must cover the same node and
+/// keyspaces. For each shard, `child` must begin at the log position at which `parent` ends.
 pub(super) fn check_link(parent: &BackupManifest, child: &BackupManifest) -> Result<(), BackupError> {
     let refuse = |what: String| Err(unusable(&child.id, &what));
     let face = |of: &BackupManifest| (of.cluster.clone(), of.node.clone(), of.vnode_bits, of.shards.len());

@@ -35,16 +35,15 @@ impl ShardSnapshot {
     }
 }
 
-/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. A record is copied only if
-/// its routed key (the key prefixed with its keyspace) begins with `prefix`. Records that the earlier backups in
-/// `parents` already contain are skipped.
+/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. Only keys that begin with
+/// `prefix` are copied; here a key includes its keyspace prefix. Records that the earlier backups in `parents` already
+/// contain are skipped.
 ///
-/// `part` is the shard's entry in the backup manifest, with the fields that are known before the copy. It includes the
-/// ranges in which the shard has lost data. A record in such a range is omitted if a newer version of it may have been
-/// lost.
+/// `part` is the shard's entry in the backup manifest, filled in as far as is known before the copy. It lists the
+/// ranges in which the shard has lost data. In those ranges, a record is omitted if a newer version may have been lost.
 ///
-/// A key in `parents` can be missing from the snapshot, because the shard has deleted it and purged its tombstone. The
-/// backup records such a key as removed.
+/// If `parents` has a key that the snapshot lacks, the shard has deleted the key and purged its tombstone. The backup
+/// records such a key as removed.
 pub fn copy_shard(
     snapshot: &ShardSnapshot,
     part: ShardPart,
@@ -79,8 +78,8 @@ pub(crate) struct CopyTarget<'a, D: RunDisk> {
     pub(crate) on_file: &'a dyn Fn(&mut RunFile) -> Result<(), BackupError>,
 }
 
-/// Copies the records of a store into backup files; generic over the source and target disks. `on_key` is called for
-/// each key with its token and the number of bytes copied.
+/// Copies the records of a store into backup files. `on_key` is called for each key, with the key's token and the
+/// number of bytes copied. The source and the target can be different kinds of disk.
 pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     store: Vec<Source<S>>,
     parents: Vec<Source<D>>,
@@ -132,13 +131,14 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
 struct Known<D: RunDisk> {
     merged: Merged<D>,
     next: Option<Newest>,
-    /// The record that the parent backups hold for the most recently visited key, if any.
+    /// The record from the parent backups that this cursor passed last. If the parents have the key that is being
+    /// copied, this is their record of it.
     same: Option<Newest>,
 }
 
 impl<D: RunDisk> Known<D> {
-    /// Returns the next key that the parent backups contain but the shard does not. Such a key was deleted, and its
-    /// tombstone was purged. Only keys that sort before `key`, the shard's next key, are considered.
+    /// Returns the next key that is in the parent backups but not in the shard, which has deleted it and purged its
+    /// tombstone. The search stops at `key`, the shard's next key.
     fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;
@@ -150,9 +150,9 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parent backups already contain `record`. Comparing log sequence numbers (LSNs) is not enough, for
-    /// two reasons. All objects that repair has imported in bulk have LSN 0. And an interrupted parent backup can lack
-    /// records of any LSN.
+    /// True if the parent backups already contain `record`. A record's log sequence number (LSN) alone cannot decide
+    /// this. Objects that repair has imported in bulk all have LSN 0, and an interrupted parent backup can lack records
+    /// of any LSN.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self
@@ -205,7 +205,8 @@ impl<D: RunDisk> Files<'_, D> {
 
     fn finish(&mut self) -> Result<(), BackupError> {
         let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
-        // `since` is stored in this run file so that, if the preceding file is lost, its LSN range is still known.
+        // Each file's footer stores `since`, the store's last LSN before the file was added. If the previous file is
+        // lost, this tells which LSNs it covered.
         let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
         writer
             .finish(Lsn(since), Lsn(self.part.upto))

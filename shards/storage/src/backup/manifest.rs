@@ -22,7 +22,7 @@ pub struct BackupManifest {
     /// The cluster ID, in hexadecimal.
     pub cluster: String,
     pub node: String,
-    /// The node's incarnation.
+    /// The node's incarnation number, which changes after a crash or a data loss.
     pub incarnation: u32,
     /// The base-2 logarithm of the number of virtual nodes in the ring.
     pub vnode_bits: u8,
@@ -32,7 +32,7 @@ pub struct BackupManifest {
     pub keyspaces: Vec<KeyspaceRule>,
     /// The metadata and files of each shard, in shard order.
     pub shards: Vec<ShardPart>,
-    /// The topology at the time of the backup. Backups of older versions lack it.
+    /// The cluster topology at the time of the backup. `None` in backups made by older versions of rondo.
     #[serde(skip)]
     pub cover: Option<BackupCoverage>,
 }
@@ -88,9 +88,9 @@ pub struct CoverKeyspace {
     pub ttl_max_millis: Option<u64>,
 }
 
-/// The name of a fake keyspace entry in the manifest; no real keyspace has this name. The entry's policy field holds
-/// the [`BackupCoverage`] (the topology at backup time) as JSON. The manifest cannot have a separate field for this
-/// data, because the earliest readers of manifest version 3 reject unknown fields.
+/// The name of a dummy keyspace entry in the manifest; no real keyspace has this name. The entry's `policy` field
+/// carries the cluster topology ([`BackupCoverage`]) as JSON. A separate field is not possible, because the earliest
+/// programs that read manifest version 3 reject unknown fields.
 const COVER: &str = "";
 
 /// A keyspace and its conflict policy.
@@ -111,10 +111,11 @@ pub struct ShardPart {
     pub lineage: u64,
     /// The last log sequence number (LSN) of this shard that the backup and its parents cover.
     pub upto: u64,
-    /// The LSN after which this backup begins: 0 for a full backup, the parent's `upto` for an incremental one.
+    /// The backup holds the writes after this log sequence number. It is 0 for a full backup, and the parent backup's
+    /// `upto` for an incremental one.
     pub after: u64,
-    /// An upper bound on the timestamps that the shard's hybrid logical clock had issued. The shard records such bounds
-    /// in its log. This is the largest bound in the log records up to the sequence number `upto`.
+    /// An upper bound on the timestamps that the shard's hybrid logical clock has issued, as of log sequence number
+    /// `upto`. It is the largest such bound written to the log up to that point.
     pub hlc_bound: u64,
     /// The shard's run files, in ring order.
     pub runs: Vec<RunFile>,
@@ -209,8 +210,8 @@ impl BackupManifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<BackupManifest, Fault> {
         let mut manifest: BackupManifest = FORMAT.decode(bytes)?;
         let cover = manifest.keyspaces.extract_if(.., |rule| rule.name == COVER).last();
-        // The checksum is valid, so a topology (`BackupCoverage`) that fails to parse was written by a newer version. Treat it
-        // as absent.
+        // Treat a stored topology that fails to parse as absent. The manifest's checksum is valid, so this is not
+        // damage: a newer version of rondo wrote it.
         manifest.cover = cover.and_then(|cover| serde_json::from_str(&cover.policy).ok());
         manifest.check().map_err(Fault::Bad)?;
         Ok(manifest)

@@ -56,8 +56,8 @@ impl Partial {
         }
     }
 
-    /// Prepares this backup so that, if it is interrupted, the next backup can reuse its finished files. This applies
-    /// only to backups in a bucket. `manifest` must list all shards, with no files yet.
+    /// Makes this backup resumable: if it is interrupted, the next backup can reuse its finished files. Has an effect
+    /// only on backups in object storage. `manifest` must list all shards, with no files yet.
     pub fn make_resumable(&self, manifest: &BackupManifest) {
         let mut draft = manifest.clone();
         if let (Medium::Bucket(_), Some(cover)) = (self.repository.medium(), &mut draft.cover) {
@@ -66,8 +66,8 @@ impl Partial {
         }
     }
 
-    /// Records that a run file of `shard` is finished: fills in its length and checksum, and adds it to the draft
-    /// manifest if the backup is resumable.
+    /// Registers a finished data file of `shard`, and fills in its length and checksum. If the backup is resumable,
+    /// also rewrites the provisional manifest to include the file.
     pub(super) fn add_file(&self, shard: u16, file: &mut RunFile) -> Result<(), BackupError> {
         (file.bytes, file.crc32c) = match self.disk.take_checksum(&file.name) {
             Some(checksum) => checksum,

@@ -1,5 +1,5 @@
-//! Restores a backup chain by installing its runs (sorted files) as the stores of a data directory. The node later
-//! builds their filters and fence indexes.
+//! Restores a backup chain by copying its sorted files (SSTables) into the shards of a data directory. The node later
+//! builds their Bloom filters and sparse indexes.
 
 use super::chain::Chain;
 use super::error::BackupError;
@@ -17,14 +17,14 @@ use crate::wounds::Wound;
 use std::fs::{self, File};
 use std::io::Write;
 
-/// Restores a backup chain into the shards of `directory`, which must be new and have the backup's shard count. Returns
-/// a description of the data that was lost because the backup is damaged.
+/// Restores a backup chain into `directory`, which must be new and have the backup's shard count. Returns a description
+/// of any data lost to damage in the backup.
 ///
 /// Each shard's log sequence numbers continue from the end of the backup. `lineage` is a unique ID for this new log
 /// history. `progress` receives the number of bytes copied since its last call.
 ///
-/// Each restored shard records that it lacks the writes made after the backup, because it must fetch them from the
-/// other replicas. It also records which of its ranges are damaged.
+/// Each restored shard is marked as incomplete, so that it fetches the writes made since the backup from the other
+/// replicas. Its damaged ranges are recorded too.
 pub fn place(
     chain: &Chain,
     directory: &NodeDir,
@@ -64,7 +64,7 @@ pub fn place(
         sync_directory(&store)?;
     }
     let mut reader = chain.read()?;
-    // Finding the exact losses requires a full scan.
+    // If a file is damaged, read the whole backup chain, so that the reader finds exactly which ranges are lost.
     while is_damaged && reader.next_entry()?.is_some() {}
     let hlc_bound = chain.newest().shards.iter().map(|part| part.hlc_bound).max().unwrap_or(0);
     for (part, wounds) in chain.newest().shards.iter().zip(reader.wounds()) {
@@ -72,8 +72,8 @@ pub fn place(
         wounds.add(Wound::of_new_directory(unix_seconds()));
         let manifest = Manifest { hlc_bound, ..Manifest::new(shard, lineage ^ u64::from(shard), Lsn(part.upto)) };
         if is_damaged {
-            // The store need not report the missing files as losses, because the shard's wounds (lost ranges) already
-            // cover them.
+            // Keep the store from reporting the missing files as new losses: `wounds` already lists their token ranges
+            // as lost.
             let runs = open_runs(&directory.shard_path(shard), directory.keyring());
             let filled = runs.and_then(|mut runs| Ok(runs.forget_losses()?));
             filled.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;
@@ -84,9 +84,8 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// Returns an `Area` for each run file of one backup. An area places a run in the store: it consists of a token range,
-/// and a rank that orders runs by age. All files get the same rank, `position`. Their token ranges cover the ring
-/// without overlap.
+/// Computes the `Area` (age and token range) that each sorted file of one backup gets in the restored store. All files
+/// get the same age, `position`. Their token ranges cover the ring without overlap.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));

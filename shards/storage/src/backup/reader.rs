@@ -24,11 +24,11 @@ pub struct ChainReader {
     /// The path of the newest backup.
     path: PathBuf,
     merged: Merged<BackupDisk>,
-    /// The path of each run, indexed by run number.
+    /// The paths of the sorted files that are being merged, indexed by file number.
     files: Vec<PathBuf>,
     vnode_bits: u8,
-    /// The ranges with lost data, for each shard. They include what the shard had already lost when the newest backup
-    /// was made, and the damage found in the backup files.
+    /// For each shard, the token ranges with lost data. Some were already lost when the newest backup was made; others
+    /// are damaged in the backup files.
     wounds: Vec<Wounds>,
     losses: Losses,
 }
@@ -36,8 +36,8 @@ pub struct ChainReader {
 /// The data that could not be read because the backup is damaged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Losses {
-    /// The lost token ranges with their record counts; adjacent ranges are merged if there are too many. A key in a
-    /// lost range may still have a newer, readable record.
+    /// The token ranges with lost data, each with its number of lost records. Adjacent ranges are merged if there are
+    /// too many. A key in such a range may still be readable from a newer record.
     pub wounds: Wounds,
     /// The number of records known to be lost. Lost ranges whose record count is unknown are not included.
     pub records: u64,
@@ -88,8 +88,8 @@ impl ChainReader {
         let ahead_bytes = match chain.repository.medium() {
             Medium::Directory(_) => SCAN_AHEAD_BYTES,
             Medium::Bucket(_) => {
-                // Each shard of each backup in the chain needs two read-ahead buffers: one for records and one for
-                // summaries.
+                // Each shard of each backup in the chain needs two read-ahead buffers: one for its records and one for
+                // its key index.
                 let buffers = 2 * chain.links().len() * newest.shards.len();
                 (BUCKET_AHEAD_BYTES / buffers).clamp(SCAN_AHEAD_BYTES, BUCKET_AHEAD_BYTES / 8)
             }
@@ -105,8 +105,8 @@ impl ChainReader {
         &self.losses
     }
 
-    /// The wounds (ranges with lost data) of each shard: the node's own losses, and the ranges of the backup found
-    /// unreadable so far.
+    /// Returns the token ranges with lost data, for each shard. They include what the node had lost before the backup,
+    /// and the damage found in the backup so far.
     pub(super) fn wounds(&self) -> &[Wounds] {
         &self.wounds
     }

@@ -144,8 +144,8 @@ impl Repository {
                 None => listing.partial.push(id),
             }
         }
-        // Mark each backup with a missing or broken parent, until none is left. One pass may not suffice: if the node's
-        // clock was set back, a parent sorts after its increments.
+        // Mark every backup whose parent is missing or broken, and repeat until nothing changes. One pass may not
+        // suffice: if the node's clock was set back, a parent sorts after its incremental backups.
         while let Some((index, problem)) = next_broken_link(&listing.backups) {
             listing.backups[index].problem = Some(problem);
         }
@@ -230,8 +230,8 @@ impl Repository {
         Ok(None)
     }
 
-    /// Begins the backup `id` of `node`. First removes what is left of the node's earlier backups that were interrupted
-    /// before they had a manifest.
+    /// Begins the backup `id` of `node`. First cleans up the node's earlier backups that were interrupted before they
+    /// wrote a manifest.
     pub fn begin(&self, id: &str, node: &str) -> Result<Partial, BackupError> {
         assert!(is_id(id), "{id:?} is not the name of a backup");
         let directories = self.directories_of(node)?;
@@ -327,7 +327,7 @@ fn create_dir(path: &Path, with_parents: bool) -> Result<(), BackupError> {
     made.map_err(BackupError::io("create", path))
 }
 
-/// True for the marker files and for `lost+found`.
+/// True if `name` is expected next to the backups: the marker file `repository`, a copy of it, or `lost+found`.
 fn is_ours(name: &str) -> bool {
     name.split('.').next() == Some(MARK.format.name) || name == "lost+found"
 }

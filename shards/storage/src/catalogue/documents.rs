@@ -1,9 +1,8 @@
-//! Stores the *documents* of the catalogue (the index of key names) in its embedded database. The documents are the
-//! catalogue's header, and the small named values that a shard keeps across restarts.
+//! Stores the metadata of the catalogue (the index of key names) in its embedded database. Each item is called a
+//! *document*: either the catalogue's header, or a small named value that the shard keeps across restarts.
 //!
-//! Each document is checksummed or encrypted as a whole. It is then stored in small pieces, because the database sled
-//! puts large values into files that it never syncs. If only some of a document's pieces were replaced, the document
-//! fails its checksum and counts as missing.
+//! Each document is checksummed or encrypted as a whole. It is then stored in small pieces, because sled puts large
+//! values into files that it never syncs. A partly updated document fails its checksum and counts as missing.
 
 use super::engine::damaged;
 use super::names::NameTable;
@@ -15,17 +14,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-/// The tag byte that begins each database key under which the catalogue (the index of key names) stores its header.
-/// Other kinds of entries have other tag bytes.
+/// The first byte of the database keys that hold the header of the catalogue (the index of key names). Each other kind
+/// of entry has its own first byte.
 const HEADER: u8 = 0;
 const VALUE: u8 = 1;
-/// The size, in bytes, of the pieces into which the catalogue (the index of key names) splits its header and named
-/// values. A leaf page of the database sled holds sixteen pieces. With this size, the page is small enough that sled
-/// does not move it to a separate file.
+/// The size, in bytes, of the pieces in which large metadata values are written to the embedded database. A leaf page
+/// of sled holds sixteen pieces. At this size the page is small enough that sled does not move it to a separate file.
 const PIECE_BYTES: usize = 2048;
 pub(super) const VERSION: u32 = 1;
 
-/// Small values that a shard keeps across restarts. Losing them is harmless.
+/// Small values, by name, that a shard keeps across restarts, such as its repair progress. Losing them is harmless.
 pub type NamedValues = BTreeMap<String, Bytes>;
 
 /// The header of the catalogue (the index of key names). It records which state of the sorted store the catalogue
@@ -41,12 +39,12 @@ pub(super) struct CatalogueHeader {
     /// The wrapping sum of the checksums of all key names in the catalogue.
     pub(super) checksum: u64,
     pub(super) stale: TokenRanges,
-    /// The token at which a background scan of the store resumes; `None` if no scan is running. The scan adds missing
-    /// key names to the catalogue after a keyspace's sampling rate was raised.
+    /// The token at which a background scan of the store resumes; `None` if no scan is running. After a keyspace's
+    /// sample is enlarged, this scan adds the newly sampled keys to the catalogue (the index of key names).
     pub(super) entering_from: Option<u128>,
-    /// The keyspaces for which the catalogue keeps only a sample of the key names. At sampling level L, one key in 2^L
-    /// is kept. Each tuple holds the keyspace's name, its target level, and the lowest level for which all sampled keys
-    /// are already in the catalogue.
+    /// The keyspaces for which only a sample of the key names is indexed, as
+    /// `(keyspace, target level, complete level)`. At level L, one key in 2^L is sampled. The complete level is the
+    /// lowest one whose sampled keys are all indexed already.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
 }
 
@@ -76,7 +74,7 @@ impl NameTable {
         self.put_pieces(&[HEADER], &self.codec.protect(&header.encode()))
     }
 
-    /// Reads the named values, skipping damaged ones.
+    /// Reads the small named values that the shard keeps across restarts. Damaged values are skipped.
     pub(super) fn values(&self) -> io::Result<NamedValues> {
         let mut documents = BTreeMap::<Vec<u8>, Vec<u8>>::new();
         for pair in self.engine.range(&[VALUE], &[VALUE + 1]) {

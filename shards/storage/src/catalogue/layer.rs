@@ -13,8 +13,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 impl CataloguedStore {
-    /// Starts a task that changes the sorted store's keys in `ranges` by some means other than a checkpoint. First
-    /// marks those ranges as out of date in the catalogue (the index of key names).
+    /// Starts a bulk change of the keys in `ranges`, such as an import or a range deletion. First marks those ranges as
+    /// out of date in the catalogue (the index of key names). Checkpoints do not use this function.
     fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
         if is_planted(StorageBug::FillBypassesCatalogue) {
             return begin(&mut *self.store);
@@ -41,8 +41,8 @@ impl SortedStore for CataloguedStore {
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         let page = self.store.scan(first, last, limits, whole)?;
         if !page.gaps.is_empty() {
-            // Mark the damaged ranges stale in the catalogue: where newer records are lost, older ones become visible
-            // again.
+            // Mark the damaged ranges as out of date in the key-name index. Losing a key's newest record exposes an
+            // older one, so the index may disagree with the store.
             self.doubt(&page.gaps.iter().map(|gap| (gap.from, gap.to)).collect::<Vec<_>>());
         }
         Ok(page)

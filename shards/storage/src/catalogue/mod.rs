@@ -73,20 +73,19 @@ use writer::CatalogueWriter;
 /// thread.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
-    /// The catalogue (the index of key names). While a change of the store is running, that change holds a clone of
-    /// this `Arc`. The catalogue checks the reference count, and pauses its background work as long as a clone exists.
+    /// The index of key names. Each running change of the store holds a clone of this `Arc`. The index's background
+    /// work checks the reference count, and pauses while a clone exists.
     catalogue: Arc<Catalogue>,
 }
 
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
-    /// The snapshot of the catalogue from which keys are listed. It has its own lock, so that a listing need not wait
-    /// while a checkpoint's keys are inserted into the catalogue. During that insertion, listings get the checkpoint's
-    /// keys from the frozen memtable.
+    /// A snapshot of the catalogue (the index of key names), used to list keys. It has its own lock, so that listing
+    /// need not wait while a checkpoint inserts its keys. Meanwhile, listings find those keys in the frozen memtable.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
-/// The snapshot of the catalogue that listings read.
+/// A snapshot of the catalogue (the index of key names), used to serve requests that list keys.
 struct Listed {
     table: NameTable,
     stale: TokenRanges,
@@ -110,13 +109,15 @@ impl CataloguedStore {
     ) -> CataloguedStore {
         let writer = Mutex::new(CatalogueWriter::open(home, &*store, limits, Codec::new(keyring.first())));
         let catalogue = Arc::new(Catalogue { writer, listed: Mutex::default() });
-        // Run one background step now, which is enough to complete the catalogue of a new or small store.
+        // Run one step of the background work right away. For a new or small store, that is enough to index all key
+        // names.
         catalogue.write(|writer| writer.step(&*store));
         CataloguedStore { store, catalogue }
     }
 
-    /// Lists one page of a keyspace's keys from the catalogue, like [`SortedStore::scan`] but without digests and LSNs.
-    /// `None` if the catalogue cannot answer, so that the store must be scanned.
+    /// Lists one page of a keyspace's keys from the catalogue (the index of key names). The result is like that of
+    /// [`SortedStore::scan`], but has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller
+    /// must then scan the store.
     pub fn list(&self, keyspace: &[u8], first: u128, last: u128, limits: PageLimits) -> Option<ScanPage> {
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
@@ -134,8 +135,8 @@ impl CataloguedStore {
         }
     }
 
-    /// Performs a few milliseconds of the catalogue's pending background work. Then returns each keyspace's count of
-    /// the keys that exist at the time `now`. `now` uses the same time scale as [`crate::ScanEntry::purge_at`].
+    /// Runs a few milliseconds of background work on the catalogue (the index of key names). Then returns the number of
+    /// keys in each keyspace at the time `now`, which is on the same scale as [`crate::ScanEntry::purge_at`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
         self.catalogue.write(|writer| {
@@ -168,12 +169,11 @@ impl CataloguedStore {
         }
     }
 
-    /// Marks `ranges` as out of date in the catalogue (the index of key names), and removes the seal, the on-disk
-    /// marker that the catalogue is up to date. Must be called before anything other than a checkpoint changes keys in
-    /// these ranges.
+    /// Marks `ranges` as out of date in the catalogue (the index of key names). Also removes the on-disk marker that
+    /// the catalogue is up to date. Call this before any change to the keys in these ranges, except a checkpoint.
     ///
     /// # Errors
-    /// The seal cannot be removed. The caller must then not make the change.
+    /// The marker cannot be removed. The caller must then not make the change.
     fn before_change(&self, ranges: &[(u128, u128)]) -> Result<(), SortedStoreError> {
         let unsealed = self.catalogue.write(|writer| writer.make_stale(ranges));
         unsealed

@@ -15,8 +15,8 @@ const NAME: u8 = 2;
 /// The size, in bytes, of the database key under which the catalogue stores a key name. It is the largest size that
 /// sled stores inline, without an allocation.
 const KEY_BYTES: usize = 22;
-/// The size, in bytes, of the prefix of a database key in the catalogue. The prefix consists of the tag byte [`NAME`],
-/// a hash of the keyspace, and the first 16 bits of the token (the token's *bucket*).
+/// The length, in bytes, of the prefix by which the embedded database orders key names. The prefix consists of the tag
+/// byte [`NAME`], a hash of the keyspace, and the first 16 bits of the token.
 const BUCKET_BYTES: usize = 7;
 
 /// Extracts the keyspace name from a routed key, which begins with the name's length as a `u16`, followed by the name.
@@ -27,7 +27,7 @@ pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::from(u16::from_le_bytes(*length)))
 }
 
-/// A stored key, with the metadata of its object that listings and counts need.
+/// One entry of the catalogue (the index of key names): a key, plus the object metadata needed to list and count keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct KeyName {
     pub(super) token: u128,
@@ -46,7 +46,7 @@ impl KeyName {
         (1..=horizon).contains(&self.purge_at)
     }
 
-    /// Returns this key name's contribution to the checksum over all key names in the catalogue.
+    /// Returns the hash of this entry. The checksum of the whole key-name index is the sum of these hashes.
     pub(super) fn checksum(&self) -> u64 {
         xxh3_64(&self.encode())
     }
@@ -73,16 +73,16 @@ impl From<KeyName> for ScanEntry {
     }
 }
 
-/// One page of key names, in the order in which the catalogue stores them. The page is complete up to the token `last`:
-/// no requested name up to that token is missing.
+/// One page of key names read from the catalogue (the index of key names), in storage order. It contains every
+/// requested name up to the token `last`.
 pub(super) struct NamePage {
     pub(super) names: Vec<KeyName>,
     pub(super) last: u128,
 }
 
 impl NamePage {
-    /// Sorts the page's key names, and truncates the page once it reaches one of the `limits`. Names with the same
-    /// token are kept or dropped together. Returns the total size of the kept names, in bytes.
+    /// Sorts the page's key names, and truncates the page to about the given `limits`. It never cuts between names with
+    /// the same token. Returns the total size of the remaining names, in bytes.
     fn cut(&mut self, limits: PageLimits) -> usize {
         self.names.sort_unstable();
         let (mut count, mut bytes) = (0, 0);
@@ -118,7 +118,8 @@ impl NameTable {
         self.engine.remove(&self.key(name.token, &name.routed))
     }
 
-    /// Iterates over all key names, in no particular order. Checks that each name is stored under the right engine key.
+    /// Iterates over all key names, in no particular order. Yields an error for a name that is stored under the wrong
+    /// database key.
     pub(super) fn all(&self) -> impl Iterator<Item = io::Result<KeyName>> {
         self.engine.range(&[NAME], &[NAME + 1]).map(|pair| {
             let (key, stored) = pair?;
@@ -132,7 +133,8 @@ impl NameTable {
         })
     }
 
-    /// Reads the first page of the key names that belong to `keyspaces` and have tokens from `first` to `last`.
+    /// Reads one page of the key names in `keyspaces`, starting at the token `first` and going at most to the token
+    /// `last`.
     pub(super) fn read<'a>(
         &self,
         keyspaces: impl IntoIterator<Item = &'a [u8]>,
@@ -149,8 +151,8 @@ impl NameTable {
                 if end[..] < key[..] {
                     break;
                 }
-                // Check each name's token and keyspace, because the names within a bucket are unordered and keyspace
-                // hashes can collide.
+                // The range read can return unwanted names, so check each one. The database orders names only by the
+                // first 16 bits of the token, and keyspace hashes can collide.
                 let name = self.decode(&stored)?;
                 if !(first..=page.last).contains(&name.token) || name.keyspace() != keyspace {
                     continue;
@@ -178,8 +180,8 @@ impl NameTable {
         key
     }
 
-    /// Builds a database key that begins with the prefix for `keyspace` and the first 16 bits of `token`. All remaining
-    /// bytes are set to `fill`.
+    /// Builds a bound for a range read of key names. The bound encodes `keyspace` and the first 16 bits of `token`, and
+    /// is padded with `fill`: 0 for a lower bound, 255 for an upper one.
     fn in_bucket(&self, keyspace: &[u8], token: u128, fill: u8) -> [u8; KEY_BYTES] {
         let mut key = [fill; KEY_BYTES];
         key[0] = NAME;

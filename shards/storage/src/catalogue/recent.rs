@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// A sample of the memtable's keys, filled by [`crate::ShardStore::sample_recent`].
 #[derive(Debug, Default)]
 pub struct RecentKeys {
-    /// The sequence number of the last log record that precedes the writes in the sampled memtable.
+    /// The log sequence number of the last write before the sampled memtable began. It identifies that memtable.
     pub(super) after: Lsn,
     /// The number of memtable entries visited so far.
     visited: usize,
@@ -32,8 +32,8 @@ struct RecentSample {
     names: Vec<(KeyName, bool)>,
 }
 
-/// For each keyspace, an estimate of how the writes in the memtable change its key counts. The `u8` is the estimate's
-/// sampling level: level L samples one key in 2^L.
+/// The estimated change in each keyspace's key counts due to the writes in the memtable. The `u8` is the sampling level
+/// L of the estimate, which is based on one key in 2^L.
 pub(super) type RecentChanges = BTreeMap<Vec<u8>, (Tally, u8)>;
 
 impl KeyName {
@@ -54,9 +54,9 @@ impl RecentKeys {
         self.len == 0
     }
 
-    /// Adds the next batch of memtable entries to the sample, and returns true once all have been visited. `after` is
-    /// the LSN of the last record before this memtable. A new value of `after` means a new memtable, so sampling starts
-    /// over.
+    /// Samples the next batch of entries of the memtable `table`, and returns true once all have been visited. `after`
+    /// is the last LSN before this memtable, and identifies it. If `after` has changed since the last call, sampling
+    /// starts over.
     pub(crate) fn visit(&mut self, table: &Memtable, after: Lsn) -> bool {
         if self.after != after {
             *self = RecentKeys { after, ..RecentKeys::default() };
@@ -89,8 +89,8 @@ impl RecentKeys {
         }
     }
 
-    /// Compares the sample with the names in the catalogue, to estimate how the memtable changes the counts of each
-    /// keyspace.
+    /// Estimates how the writes in the memtable change each keyspace's key counts. To do so, looks up each sampled
+    /// memtable key in `table`, the index of the key names already stored.
     pub(super) fn changes(self, table: &NameTable, samples: &Samples) -> io::Result<RecentChanges> {
         let mut changes = RecentChanges::new();
         for (keyspace, recent) in self.keyspaces {
@@ -107,7 +107,7 @@ impl RecentKeys {
 }
 
 impl RecentSample {
-    /// Raises the sampling level by one, which halves the sample. Returns the number of dropped names.
+    /// Drops about half of the sampled key names, by raising the sampling level by one. Returns the number dropped.
     fn halve(&mut self) -> usize {
         let before = self.names.len();
         self.level = (self.level + 1).min(LEVEL_MAX);

@@ -1,5 +1,5 @@
-//! Keeps the key names in the catalogue in sync with the sorted store, by applying checkpoints and by scanning the
-//! store in small steps.
+//! Keeps the catalogue (the index of key names) in sync with the sorted store. It inserts the keys of each checkpoint,
+//! and rescans out-of-date ranges in small steps.
 
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable, keyspace_of};
@@ -17,23 +17,23 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// The number of the catalogue's seal, which is an on-disk marker that the catalogue is up to date. This field and
-    /// the next five are in-memory copies of fields in the [`CatalogueHeader`].
+    /// The number in the catalogue's *seal*, the on-disk marker that this index of key names is up to date. This field
+    /// and the next five mirror fields of the [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
     checksum: u64,
     pub(super) stale: TokenRanges,
     entering_from: Option<u128>,
-    /// The position of the background pass that rereads the catalogue's out-of-date (stale) token ranges from the
-    /// store. Any stale range before this token could not be read, and is retried after a pause. `None` means that the
-    /// pass is not running, and that any stale ranges are waiting for the retry.
+    /// The token at which background work continues to reread out-of-date ranges from the store. Any such range before
+    /// this token was unreadable, and is retried after a pause. `None` means that the pass has ended, and any remaining
+    /// ranges wait for that retry.
     stale_from: Option<u128>,
-    /// The number of rounds of background work to wait before the catalogue starts another scan of the store.
+    /// The pause before the next background scan of the store, counted in steps of the catalogue's background work.
     rest_steps: u32,
 }
 
-/// The sampled keys that one scan of the sorted store has found, up to the token `last`.
+/// The result of one scan of the sorted store: the keys up to the token `last` that belong in the index of key names.
 struct StoredNames {
     names: Vec<KeyName>,
     last: u128,
@@ -96,14 +96,14 @@ impl OpenCatalogue {
         self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.0));
     }
 
-    /// Marks the token ranges of a checkpointed memtable as out of date in the catalogue, instead of inserting its
-    /// keys. Background work later reads those ranges from the store.
+    /// Defers indexing the key names of a checkpointed memtable. It only marks their token ranges as out of date, so
+    /// that background work later reads them from the store.
     pub(super) fn skip(&mut self, table: &FrozenMemtable) {
         ranges_of(table).into_iter().for_each(|range| self.make_stale(range));
     }
 
-    /// Inserts the keys of a checkpointed memtable into the catalogue, skipping those that are not in their keyspace's
-    /// sample.
+    /// Inserts the keys of a checkpointed memtable into the catalogue (the index of key names). If only a sample of a
+    /// keyspace is indexed, keys outside the sample are skipped.
     pub(super) fn enter(&mut self, table: &FrozenMemtable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
         self.samples
@@ -125,9 +125,9 @@ impl OpenCatalogue {
         Ok(())
     }
 
-    /// Keeps the catalogue (the index of key names) within its space limit. To do so, it keeps a smaller sample of the
-    /// key names of some keyspaces. Background work normally deletes the names that drop out of a sample. If
-    /// checkpoints insert names faster than that work deletes them, this function deletes the names itself.
+    /// Keeps the catalogue (the index of key names) within its space limit, by indexing a smaller sample of some
+    /// keyspaces. Background work normally deletes the names that drop out of a sample. If that work falls behind, this
+    /// function deletes them itself.
     fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
         self.samples.thin(&BTreeMap::new());
         while self.samples.is_overfull() {
@@ -153,8 +153,8 @@ impl OpenCatalogue {
         self.checksum = self.checksum.wrapping_add(name.checksum().wrapping_mul(times.cast_unsigned()));
     }
 
-    /// Schedules the removal of purged keys from the catalogue (the index of key names). Call it when the cutoff time
-    /// for purging tombstones has advanced, because the store drops older tombstones without notifying the catalogue.
+    /// Schedules a cleanup that removes purged keys from the catalogue (the index of key names). Call it whenever the
+    /// cutoff time for purging tombstones advances. The store drops older tombstones without notifying the catalogue.
     pub(super) fn begin_purge(&mut self) {
         for sample in self.samples.keyspaces.values_mut() {
             let sums = sample.tally.sample(0);
@@ -169,8 +169,9 @@ impl OpenCatalogue {
         !self.stale.is_empty() || self.entering_from.is_some() || is_untidy || 0 < self.rest_steps
     }
 
-    /// Performs one bounded round of the catalogue's background work. A round rereads part of an out-of-date range from
-    /// the store, or scans for keys that a sample lacks. It also deletes some obsolete key names.
+    /// Performs one bounded step of background work on the catalogue (the index of key names). The step scans part of
+    /// the store, either to refresh an out-of-date range or to enlarge a sample. It also deletes some obsolete key
+    /// names.
     pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64) -> io::Result<()> {
         if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
             self.entering_from = Some(0);
@@ -191,7 +192,8 @@ impl OpenCatalogue {
             if !is_whole {
                 self.make_stale((first, reached));
             }
-            // Pause, so that keys that defeat the sampling cannot cause back-to-back scans.
+            // Lengthen the pause that follows this scan. Otherwise keys that the sampling misjudges could trigger one
+            // scan after another.
             self.rest_steps = (self.rest_steps + 2).min(CATALOGUE_REST_STEPS_MAX);
             self.entering_from = reached.checked_add(1);
             if self.entering_from.is_none() {
@@ -207,9 +209,9 @@ impl OpenCatalogue {
         self.put_header()
     }
 
-    /// Rereads keys from the sorted store and updates the catalogue to match. Starts at the token `first` and goes at
-    /// most to `last`; it can stop earlier, because the work per call is bounded. Returns the last token covered, and a
-    /// flag that is false if some keys could not be read.
+    /// Rereads keys from the sorted store, and updates the index of key names to match. Covers the tokens from `first`
+    /// towards `last`, but stops after a bounded amount of work. Returns the last token covered, and whether all keys
+    /// were readable.
     fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
         let stored = self.scan(store, first, last, horizon);
         if !stored.is_whole {
@@ -251,8 +253,8 @@ impl OpenCatalogue {
         }
     }
 
-    /// Cleans up one page of key names, deleting those that have dropped out of their keyspace's sample or are eligible
-    /// for purging.
+    /// Deletes obsolete entries from one page of the index of key names. An entry is obsolete if its key can be purged,
+    /// or is not in its keyspace's current sample.
     fn tidy(&mut self, horizon: u64) -> io::Result<()> {
         let limits = self.page_limits();
         let mut keyspaces = self.samples.keyspaces.iter_mut();

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 pub struct CatalogueReport {
     /// The counts by keyspace name. A keyspace that is missing has no keys.
     pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
-    /// False while parts of the catalogue are being rebuilt from the store; the counts may then be too low or too high.
+    /// True if the index of key names is up to date. While parts of it are being rebuilt, the counts may be too low or
+    /// too high.
     pub is_complete: bool,
     /// True if the catalogue has pending work, so its next background step should run soon.
     pub has_work: bool,
@@ -46,7 +47,8 @@ impl KeyspaceCount {
     }
 }
 
-/// Computes the key counts of each keyspace at time `now`, from the stored keys plus the changes in the memtable.
+/// Computes the key counts of each keyspace at time `now`. It adds the memtable's estimated changes (`recent`) to the
+/// counts of the stored keys (`samples`).
 pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64) -> BTreeMap<Vec<u8>, KeyspaceCount> {
     let stored =
         samples.keyspaces.iter_mut().map(|(keyspace, sample)| (keyspace, &mut sample.tally, sample.counted_level));

@@ -25,13 +25,12 @@ pub(super) fn rank_of(token: u128) -> u8 {
 pub(super) struct KeyspaceSample {
     /// The sampling level: the catalogue keeps keys whose token has at least this many trailing zeros, one in 2^level.
     pub(super) level: u8,
-    /// The lowest sampling level for which the catalogue has all sampled keys; level L samples one key in 2^L. Lowering
-    /// the target `level` enlarges the sample. This field then stays above `level` until a scan of the store has
-    /// inserted the additional keys.
+    /// The lowest sampling level whose keys are all indexed already; level L samples one key in 2^L. After the target
+    /// `level` is lowered, this field lags behind until a scan of the store has added the extra keys.
     pub(super) counted_level: u8,
     pub(super) tally: Tally,
-    /// The token at which the deletion of obsolete key names (purged, or no longer in the sample) continues. `None`
-    /// means that no cleanup is pending.
+    /// The token at which the background cleanup of this keyspace continues; `None` if no cleanup is pending. The
+    /// cleanup deletes the names of keys that were purged or have left the sample.
     pub(super) untidy_from: Option<u128>,
 }
 
@@ -68,9 +67,9 @@ impl Samples {
         }
     }
 
-    /// Shrinks the sample of each keyspace that takes more than its share of the catalogue, by raising the keyspace's
-    /// sampling level. `coming` holds the number of keys about to be written to each keyspace. Each keyspace is assumed
-    /// to have at least that many keys.
+    /// Shrinks the sample of each keyspace that takes too much space in the catalogue (the index of key names).
+    /// `coming` holds the number of keys about to be written to each keyspace. That number serves as a lower bound on
+    /// the keyspace's size.
     pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
@@ -100,16 +99,17 @@ impl Samples {
         }
     }
 
-    /// Enlarges samples by lowering their sampling level. This applies to a keyspace that has become small, and to one
-    /// whose sample has too few keys to estimate its counts. Returns true if any sample was enlarged. The store must
-    /// then be scanned for the additional keys.
+    /// Enlarges the sample of indexed key names where needed: if a keyspace has become small, or if its sample is too
+    /// small for a good estimate. Returns true if any sample was enlarged. The caller must then scan the store for the
+    /// additional keys.
     pub(super) fn widen(&mut self) -> bool {
         let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
         let limits = self.limits;
         let mut free = limits.space() - self.keyspaces.values().map(|sample| sample.kept().space).sum::<i64>();
         let mut is_widened = false;
         for sample in self.keyspaces.values_mut().filter(|sample| 0 < sample.level) {
-            // Hysteresis: use half of each limit, so that a keyspace at a limit does not oscillate.
+            // Enlarge a sample only if it stays within half of each limit. Otherwise a keyspace near a limit would have
+            // its sample enlarged and shrunk repeatedly.
             let NameSums { names, space, .. } = sample.estimate();
             let is_small = names <= limits.complete_max(names, all) / 2 && space <= free / 2;
             let is_thin = sample.kept().names < i64::from(limits.sample_max / CATALOGUE_THIN_SAMPLE_PART);
@@ -122,13 +122,14 @@ impl Samples {
         is_widened
     }
 
-    /// Marks all samples as complete. Call it when the store scan that [`Samples::widen`] asked for has inserted the
-    /// missing keys.
+    /// Marks all samples as complete. Call it after [`Samples::widen`], once a scan of the store has inserted the
+    /// additional keys.
     pub(super) fn widened(&mut self) {
         self.keyspaces.values_mut().for_each(|sample| sample.counted_level = sample.level);
     }
 
-    /// True if the catalogue is well over its space limit and holds key names that are waiting to be deleted.
+    /// True if the catalogue (the index of key names) is well over its space limit, and some of its entries are waiting
+    /// to be deleted.
     pub(super) fn is_overfull(&self) -> bool {
         let space: i64 = self.keyspaces.values().map(|sample| sample.tally.sample(0).space).sum();
         self.limits.space() < space - space / 8 && self.keyspaces.values().any(|sample| sample.untidy_from.is_some())
@@ -144,13 +145,14 @@ impl CatalogueLimits {
         self.space_bytes.try_into().unwrap_or(i64::MAX)
     }
 
-    /// Returns the key count up to which the catalogue keeps all key names of a keyspace instead of a sample. `keys` is
-    /// the keyspace's current key count, and `all` is the key count of the whole store.
+    /// Returns how many keys a keyspace may have and still get all its key names indexed, rather than a sample. `keys`
+    /// is the keyspace's current key count, and `all` is that of the whole store.
     fn complete_max(&self, keys: i64, all: i64) -> i64 {
         i64::from(self.tiny_keys_max).max((all - keys) / CATALOGUE_SMALL_BESIDE)
     }
 
-    /// Returns the lowest sampling level at which the sample of a keyspace with `keys` keys fits the sample size limit.
+    /// Returns the sampling level for a keyspace with `keys` keys. This is the lowest level L for which one key in 2^L
+    /// gives at most `sample_max` keys.
     fn level_for(&self, keys: i64) -> u8 {
         (0..LEVEL_MAX).find(|level| keys >> level <= self.sample_max.into()).unwrap_or(LEVEL_MAX)
     }

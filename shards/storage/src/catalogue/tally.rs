@@ -39,8 +39,8 @@ impl NameSums {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     ranks: Vec<NameSums>,
-    /// Counts of the keys that expire after `now`. The map's key is the expiry time and the rank (the number of
-    /// trailing zeros of the key's token).
+    /// The number of keys that expire after `now`, grouped by `(expiry time, rank)`. A key's rank is the number of
+    /// trailing zeros of its token, and determines which samples include it.
     expiries: BTreeMap<(u64, u8), i64>,
     now: u64,
 }
@@ -69,7 +69,7 @@ impl Tally {
         }
     }
 
-    /// Subtracts the keys that have expired by `now` from the count of unexpired keys with a TTL.
+    /// Advances the time to `now`, and removes the keys that have expired by then from the `expiring` counts.
     pub(super) fn expire(&mut self, now: u64) {
         self.now = self.now.max(now);
         while let Some(next) = self.expiries.first_entry().filter(|next| next.key().0 <= self.now) {

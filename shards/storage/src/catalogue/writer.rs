@@ -25,17 +25,18 @@ pub(super) struct CatalogueWriter {
     home: Box<dyn CatalogueHome>,
     codec: Codec,
     limits: CatalogueLimits,
-    /// The open catalogue. It is `None` after a failure, until a background step opens a new engine.
+    /// The open catalogue (index of key names). After a failure it is `None`, until background work creates a new
+    /// database for it.
     open: Option<OpenCatalogue>,
     /// True if a seal file (the marker of an up-to-date catalogue) might exist on disk.
     is_sealed: bool,
     unsealed_steps: u32,
-    /// After a failure, the number of rounds of background work to wait before opening a new database for the
-    /// catalogue.
+    /// The delay between a failure of the catalogue's database and the creation of a new one, counted in steps of
+    /// background work.
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
-    /// The names of the saved values that have changed in memory but are not yet written to the catalogue's database.
+    /// The names of the entries in `values` that have changed but are not yet written to the database.
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
     horizon: u64,
@@ -73,9 +74,9 @@ impl CatalogueWriter {
         writer
     }
 
-    /// Reopens the catalogue's existing database, provided that it has a seal (the on-disk marker that it is up to
-    /// date). The seal is removed before the database is opened. If damaged files then crash the process, the next
-    /// start finds no seal and does not open them again.
+    /// Reopens the existing database of the catalogue (the index of key names), but only if an on-disk marker says that
+    /// it is up to date. The marker is removed first. If damaged files then crash the process, the next startup finds
+    /// no marker and does not open them again.
     fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
@@ -137,8 +138,8 @@ impl CatalogueWriter {
         Ok(seal)
     }
 
-    /// Makes the catalogue durable. Writes its header and its unsaved named values to the database, and syncs the
-    /// database. Then writes the seal, the on-disk marker that the catalogue is up to date.
+    /// Makes the catalogue (the index of key names) durable. Writes its header and any unsaved metadata values, and
+    /// syncs its database. Then writes the on-disk marker that the catalogue is up to date.
     fn save(&mut self) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
         let saved = guarded(|| {
@@ -200,7 +201,8 @@ impl CatalogueWriter {
             }
             open.step(store, horizon)
         });
-        // Rewrite a removed seal only after several steps, because a bulk import would remove it again and again.
+        // Wait several steps before restoring the up-to-date marker (*seal*). During a bulk import it would otherwise
+        // be written and removed again and again.
         self.unsealed_steps = self.unsealed_steps.saturating_add((!self.is_sealed).into());
         let is_finished = had_work && !self.open.as_ref().is_some_and(OpenCatalogue::has_work);
         if is_finished && self.is_sealed
@@ -227,7 +229,8 @@ impl CatalogueWriter {
 
     pub(super) fn keep_value(&mut self, name: &str, value: Bytes) {
         debug_assert!(!name.contains('\0'), "a zero ends the name");
-        // A value that exceeds the limits is dropped; callers must tolerate the loss of any value.
+        // Remove the old value first, even if the new one then exceeds the limits and is dropped. Callers must tolerate
+        // the loss of any value.
         self.values.remove(name);
         let bytes: usize = self.values.values().map(Bytes::len).sum();
         if CATALOGUE_VALUE_BYTES_MAX < bytes + value.len() || CATALOGUE_VALUES_MAX <= self.values.len() {
@@ -247,8 +250,8 @@ impl CatalogueWriter {
     }
 
     pub(super) fn report(&mut self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
-        // Ignore a memtable sample taken before the last checkpoint, because it would undo that checkpoint's changes to
-        // the counts.
+        // Ignore a memtable sample that predates the last checkpoint. Its stale entries would cancel that checkpoint's
+        // changes to the key counts.
         if let (Some(recent), Some(open)) = (recent, &self.open)
             && open.upto <= recent.after
         {

@@ -123,7 +123,8 @@ impl PageCipher {
         })
     }
 
-    /// Encodes one copy of the encryption header, with the file's keys wrapped under `key`.
+    /// Encodes one copy of the file's encryption header, which holds the file's own AES keys, encrypted with the
+    /// cluster key `key`.
     pub(super) fn head(&self, key: &ClusterKey) -> [u8; COPY_BYTES] {
         let mut head = [0; COPY_BYTES];
         let wrapped = wrapper(key).wrap_key(&self.keys, &mut head[WRAPPED_AT..]);

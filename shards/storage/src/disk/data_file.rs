@@ -137,8 +137,8 @@ impl<F: RawFile> DataFile<F> {
     /// Reads from `offset` until `buffer` holds at least `needed` bytes or the file ends, and returns the number of
     /// bytes read. For an encrypted file, the offset and the buffer must be page-aligned.
     ///
-    /// Filling the whole buffer could take a further read that starts at the end of the file, and direct I/O can refuse
-    /// such a read. Stopping after `needed` bytes avoids it, provided that the file has that many bytes.
+    /// It does not insist on filling the buffer, because that could take another read at the end of the file, which
+    /// direct I/O can refuse. No such read happens as long as the file has `needed` bytes.
     pub fn read_pages(&self, buffer: &mut [u8], offset: u64, needed: usize) -> io::Result<usize> {
         let mut read = 0;
         while read < needed {
@@ -206,7 +206,8 @@ pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::R
 fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
     let mut head = AlignedHead::zeros();
     for (page, offset) in head.0.chunks_exact_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
-        // One successful read per page is enough, because a regular file returns a short read only at its end.
+        // Retry only interrupted reads. A short read needs no retry, because on a regular file it means the end of the
+        // file.
         loop {
             match file.read_at(page, offset) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -230,7 +231,7 @@ pub(crate) enum Wrapped {
     Foreign,
 }
 
-/// Returns under which key the file at `path` is encrypted.
+/// Reports whether the file at `path` is encrypted, and under which cluster key.
 pub(crate) fn wrapped(path: &Path, keyring: &Keyring) -> io::Result<Wrapped> {
     wrapped_file(&File::open(path)?, keyring)
 }

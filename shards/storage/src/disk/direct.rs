@@ -45,7 +45,8 @@ pub(super) fn read_stored(file: &File, offset: u64, bytes: usize) -> io::Result<
     Ok(cut_to(memory, pages.start..pages.start + read))
 }
 
-/// Writes whole pages of content.
+/// Writes whole pages at `offset` with direct I/O. If `bytes` is not page-aligned in memory, it is first copied to an
+/// aligned buffer.
 pub(super) fn write(file: &DataFile, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     if bytes.as_ptr().align_offset(PAGE_BYTES) == 0 {
         return file.write(bytes, offset);

@@ -45,7 +45,8 @@ pub trait Disk: Clone + 'static {
     async fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates a directory and its parents; succeeds if it already exists.
     async fn create_dir(&self, dir: &str) -> io::Result<()>;
-    /// Makes the names in `dir` durable; `""` is the root.
+    /// Syncs the directory `dir`, which makes the creation, renaming and removal of its files durable. `""` is the
+    /// root.
     async fn sync_dir(&self, dir: &str) -> io::Result<()>;
     /// Free and total space of the file system; `None` if it does not report them.
     fn space(&self) -> Option<DiskSpace> {

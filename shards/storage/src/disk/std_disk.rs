@@ -92,7 +92,7 @@ impl Disk for StdDisk {
     async fn open(&self, path: &str) -> io::Result<StdFile> {
         let path = self.path(path);
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
-            // Fall back to opening the file read-only, which may be all that a backup allows.
+            // Fall back to opening the file read-only, because a backup may be write-protected.
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied) =>
             {
@@ -147,8 +147,8 @@ impl DiskFile for StdFile {
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let mut bytes = bytes;
         if MANY_BYTES < bytes {
-            // A corrupted length may be arbitrarily large. Read one byte more than is available, so that a file that
-            // falsely reports length 0 is still read.
+            // Clamp the read to the file size, because a length taken from corrupt data can be huge. Add one byte, so
+            // that a file that falsely reports length 0 is still read.
             let available = self.data.content_bytes()?.saturating_sub(offset);
             bytes = bytes.min(usize::try_from(available).unwrap_or(usize::MAX).saturating_add(1));
         }

@@ -8,7 +8,7 @@
 use rkyv::{Archive, Serialize};
 
 const BLOCK_BITS: usize = 256;
-/// One multiplier for each of a block's eight words.
+/// The hash multipliers of the Bloom filter. Each selects a key's bit in one of the eight words of a block.
 const SALTS: [u32; 8] =
     [0x47b6_137b, 0x4497_4d91, 0x8824_ad5b, 0xa2b7_289d, 0x7054_95c7, 0x2df1_424b, 0x9efc_4947, 0x5c6b_fb31];
 

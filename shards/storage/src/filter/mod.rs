@@ -28,10 +28,11 @@ use std::sync::{Arc, LazyLock};
 /// The in-memory metadata of one run (sorted file).
 pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
-    /// The run's sparse index (fences) and its file; `None` if only the store thread can read the run.
+    /// The sparse index and the file handle, with which the shard's own thread reads this sorted file. `None` if only
+    /// the background store thread can read it.
     pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
-    /// The virtual nodes for which this shard uses the run (sorted file). The run's keys in other virtual nodes do not
-    /// belong to this shard. `None` means that all keys in the run belong to this shard.
+    /// The virtual nodes of this sorted file that belong to this shard; keys in other virtual nodes are ignored. `None`
+    /// means that the whole file belongs to this shard.
     pub(crate) share: Option<Share>,
     pub(crate) directory_bytes: usize,
 }
@@ -57,7 +58,8 @@ struct Snapshot {
     /// Set by each get that reads from the disk. Compaction checks and clears this flag, and slows down if it was set,
     /// to leave the disk to the gets.
     was_read: Arc<AtomicBool>,
-    /// A bit mask with one bit per slice of the ring, set if some run has no Bloom filter for that slice.
+    /// A bit mask with one bit per slice of the token ring. A bit is set if some sorted file has no Bloom filter for
+    /// that slice, so that lookups cannot rule the file out.
     open: u16,
     bytes: usize,
     keys: u64,
@@ -79,7 +81,7 @@ impl KeyFilter {
         UNKNOWN.clone()
     }
 
-    /// Builds a filter from ascending tokens. For in-memory stores.
+    /// Builds a Bloom filter from `tokens`, which must be ascending. Used by in-memory stores in tests.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn of_tokens(tokens: impl IntoIterator<Item = u128>) -> KeyFilter {
         let mut builder = FilterBuilder::default();
@@ -87,15 +89,16 @@ impl KeyFilter {
         KeyFilter::of_filters(vec![builder.finish(0)])
     }
 
-    /// Builds a snapshot from Bloom filters alone, without any run files to read from. Each filter covers the whole
-    /// ring, and `filters` is ordered oldest first.
+    /// Builds a `KeyFilter` that has only Bloom filters, and no files to read from. `filters` is ordered oldest first,
+    /// and each covers the whole token ring.
     pub(crate) fn of_filters(filters: Vec<RunFilter>) -> KeyFilter {
         let names: Vec<RunName> = (1..=filters.len() as u32).map(RunName::at).collect();
         let runs = filters.into_iter().map(|filter| RunView { filter, records: None, share: None, directory_bytes: 0 });
         KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0, Arc::default())
     }
 
-    /// Builds a snapshot of the runs' filters and sparse indexes. The run indexes in `layout` are positions in `runs`.
+    /// Builds a snapshot of the Bloom filters and sparse indexes of a store's sorted files (`runs`). `layout` refers to
+    /// each file by its index in `runs`.
     pub(crate) fn of_runs(
         layout: Arc<Layout>,
         runs: Box<[RunView]>,
@@ -118,7 +121,8 @@ impl KeyFilter {
         self.runs_with(token).next().is_some()
     }
 
-    /// True if some run has no Bloom filter in memory for the slice of the ring that contains `token`.
+    /// True if Bloom filters cannot rule out `token`, because some sorted file has no filter in memory for that part of
+    /// the ring.
     pub fn is_open(&self, token: u128) -> bool {
         self.0.open & 1 << slice_of(token) != 0
     }
@@ -126,7 +130,7 @@ impl KeyFilter {
     /// Returns the indexes of the runs whose Bloom filters match `token`, newest first.
     pub(crate) fn runs_with(&self, token: u128) -> impl Iterator<Item = usize> + '_ {
         let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
-        // Each filter costs a cache miss. Prefetching all of them first overlaps the misses.
+        // Testing a Bloom filter costs a CPU cache miss. Prefetch all filters first, so that the misses overlap.
         stack.clone().for_each(|index| self.0.runs[*index as usize].filter.prefetch(slice_of(token), &hash));
         stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
     }
@@ -180,8 +184,8 @@ impl KeyFilter {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Returns the memory used by the metadata of all runs (sorted files), in bytes: their Bloom filters, sparse
-    /// indexes (fences) and directories.
+    /// Returns the memory used by the Bloom filters, sparse indexes and block directories of all sorted files, in
+    /// bytes.
     pub fn bytes(&self) -> usize {
         self.0.bytes
     }
@@ -192,8 +196,8 @@ impl KeyFilter {
         self.0.keys
     }
 
-    /// Returns the number of virtual nodes that are not fully covered by Bloom filters, out of `2^vnode_bits`. A
-    /// virtual node is counted if, for some part of its token range, some run (sorted file) has no filter.
+    /// Returns how many of the `2^vnode_bits` virtual nodes are not fully covered by Bloom filters. A virtual node is
+    /// counted if any sorted file lacks a filter for any part of it.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
         let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {

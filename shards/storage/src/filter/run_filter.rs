@@ -18,26 +18,26 @@ use self_cell::self_cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The number of equal slices into which a Bloom filter divides the ring. A slice whose keys are unknown has no filter
-/// blocks.
+/// A file's Bloom filter is split into this many parts, one for each equal slice of the token ring. If the keys of a
+/// slice are unknown, that part is omitted and every key matches.
 pub(super) const SLICES: usize = 16;
 const SLICE_BITS: u32 = SLICES.ilog2();
 /// The default number of Bloom filter bits per key, which gives a false positive rate of 1 in 2,400.
 const BITS_EACH: usize = 20;
-/// A run (sorted file) with fewer keys than this gets a more precise Bloom filter, with [`BITS_EACH_OF_FEW`] bits per
-/// key. Such runs are numerous, and their filters take little memory.
+/// Sorted files with fewer keys than this get a more precise Bloom filter, with [`BITS_EACH_OF_FEW`] bits per key.
+/// Small files are numerous, so their false positives add up, and their filters take little memory.
 const MANY_KEYS: usize = 1 << 16;
-/// Bits per key of a small run, for a false positive rate of 1 in 14,000.
+/// Bloom filter bits per key for a small sorted file. This gives a false positive rate of 1 in 14,000.
 const BITS_EACH_OF_FEW: usize = 28;
 
-/// Filter bits per key of the oldest run of a token range, for a false positive rate of 1 in 180.
+/// Bloom filter bits per key for the oldest sorted file of a token range. This gives a false positive rate of 1 in 180.
 const BITS_EACH_OF_OLDEST: usize = 12;
 
 const MAGIC: [u8; 8] = *b"RONDOFIL";
 const VERSION: u16 = 1;
 pub(crate) const HEAD_BYTES: usize = 32;
 
-/// The content of a filter file.
+/// The serialized form of one sorted file's Bloom filter.
 #[derive(Archive, Serialize)]
 struct Content {
     /// The unique ID of the run that this filter belongs to. It distinguishes even runs with the same name.
@@ -51,8 +51,7 @@ type Bytes = AlignedVec<{ RunFilter::ALIGNMENT }>;
 type ContentRef<'a> = &'a ArchivedContent;
 
 self_cell!(
-    /// The bytes of a Bloom filter file, together with a validated, zero-copy view of the rkyv archive that they
-    /// contain.
+    /// The bytes of a Bloom filter file, together with a validated zero-copy (rkyv) view of them.
     pub(crate) struct Checked {
         owner: Bytes,
         #[covariant]
@@ -155,7 +154,7 @@ impl RunFilter {
         matches!(self, RunFilter::Missing)
     }
 
-    /// True if the ring slice `slice` has no Bloom filter blocks, so that every key in it may be in the run.
+    /// True if the Bloom filter has no data for this slice of the token ring, so that every key in the slice matches.
     pub(super) fn is_open(&self, slice: usize) -> bool {
         self.blocks(slice).is_none()
     }
@@ -193,10 +192,11 @@ fn sum(bytes: &[u8]) -> u64 {
     sum.digest()
 }
 
-/// Builds the Bloom filter of a run. Keys must be added in ascending order of their ring slices.
+/// Builds the Bloom filter of one sorted file. The filter has one part per slice of the token ring, and keys must be
+/// added slice by slice, in ascending order.
 #[derive(Default)]
 pub(crate) struct FilterBuilder {
-    /// The Bloom filter blocks of the ring slices that are already finished.
+    /// The finished parts of the Bloom filter, one for each slice of the token ring so far.
     slices: Vec<Option<Vec<Block>>>,
     keys: u64,
     /// The hashes of the keys in the slice that is being built.
@@ -206,7 +206,7 @@ pub(crate) struct FilterBuilder {
 }
 
 impl FilterBuilder {
-    /// Creates a builder for a smaller Bloom filter, with [`BITS_EACH_OF_OLDEST`] bits per key.
+    /// Creates a builder for a smaller, less precise Bloom filter, with [`BITS_EACH_OF_OLDEST`] bits per key.
     pub(crate) fn small() -> FilterBuilder {
         FilterBuilder { is_small: true, ..FilterBuilder::default() }
     }
@@ -217,8 +217,8 @@ impl FilterBuilder {
         self.hashes.push(hash_of(token));
     }
 
-    /// Declares that the run's keys with tokens from `from` to `to` are unknown. The filter then matches every key in
-    /// each ring slice that overlaps this range.
+    /// Declares that the file's keys between the tokens `from` and `to` are unknown. The Bloom filter then matches
+    /// every key in each slice of the ring that overlaps this range.
     pub(crate) fn open(&mut self, from: u128, to: u128) {
         for slice in slice_of(from)..=slice_of(to) {
             self.reach(slice);
@@ -226,10 +226,10 @@ impl FilterBuilder {
         }
     }
 
-    /// Finishes the filters of all slices before `slice`.
+    /// Advances to the given slice of the token ring, finishing the Bloom filter parts of all earlier slices.
     fn reach(&mut self, slice: usize) {
         while self.slices.len() < slice {
-            // Choose the bits per key from this slice's key count, because the run's total is known only at the end.
+            // The file's total key count is not known yet, so estimate it from this slice to choose the bits per key.
             let bits_of_many = if self.is_small { BITS_EACH_OF_OLDEST } else { BITS_EACH };
             let bits = if self.hashes.len() < MANY_KEYS / SLICES { BITS_EACH_OF_FEW } else { bits_of_many };
             let blocks = blocks_of(&self.hashes, bits);

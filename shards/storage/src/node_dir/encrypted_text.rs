@@ -6,8 +6,8 @@ use crate::cluster_keys::Keyring;
 use crate::disk::MissingKey;
 use crate::error::DirectoryError;
 
-/// The prefix that marks a text as encrypted. AES key wrap is deterministic, so the same bytes always give the same
-/// text.
+/// The prefix that marks a text as encrypted with AES key wrap. That encryption is deterministic, so the same plaintext
+/// always gives the same text.
 const SEALED: &str = "aes-kwp ";
 /// The label used to derive this module's encryption key from the cluster key.
 const PURPOSE: &str = "rondo topology";

@@ -21,7 +21,7 @@ const PROGRAM: &str = "rondo";
 pub struct Hold {
     path: PathBuf,
     directory: File,
-    /// The file `LOCK`; `None` after `release`.
+    /// The open and locked file `LOCK` in the data directory; `None` once `release` has unlocked it.
     lock: Mutex<Option<File>>,
 }
 
@@ -75,7 +75,8 @@ impl Hold {
                 HoldState::Kept
             }
             Err(DirectoryError::InUse { .. }) => HoldState::Taken,
-            // The directory may be missing, or the disk full: the next check retries.
+            // The lock file could not be recreated, perhaps because the directory is missing or the disk is full. The
+            // next check tries again.
             Err(_) => HoldState::Kept,
         }
     }
@@ -108,8 +109,8 @@ fn lock_file(path: &Path) -> Result<File, DirectoryError> {
     }
 }
 
-/// Finds another node process on this machine that has one of this directory's log segments or its disk probe file
-/// open, and returns its process ID and name. Only processes that the current one has permission to inspect are found.
+/// Searches for another rondo process that is using this data directory, and returns its process ID and name. A process
+/// counts if it has a log segment or the disk probe file open. Processes that this one may not inspect are missed.
 fn user_of(path: &Path) -> Option<String> {
     let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|file| file.path());
     let is_written = |file: &Path| {

@@ -100,8 +100,8 @@ impl Identity {
     /// Durably replaces the identity file and its copy. After an error either the old or the new identity is in effect.
     pub(super) fn write(&self, directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
         let written = |file: &StdFile| {
-            // If the file's birthmark (inode, creation time and disk) cannot be read, the directory will later be
-            // treated as a copy.
+            // Record the file's inode, creation time and disk, so that a copy can be detected. If they cannot be read,
+            // the directory is later treated as a copy.
             let birthmark = Birthmark::of(file.data.file()).unwrap_or_default();
             Written { identity: self.clone(), birthmark }
         };

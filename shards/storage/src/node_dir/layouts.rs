@@ -44,7 +44,7 @@ impl NodeDir {
         for file in fs::read_dir(&self.path).map_err(DirectoryError::io("list", &self.path))? {
             let name = file.map_err(DirectoryError::io("list", &self.path))?.file_name();
             let number = name.to_str().and_then(|name| name.strip_prefix("layout-")?.parse().ok());
-            // Other entries, such as set-aside files, are not layouts.
+            // Skip any entry that is not named exactly like a layout directory, such as a quarantined file.
             let Some(layout) = number.filter(|layout| *layout_name(*layout) == *name) else { continue };
             if layout != self.identity.layout {
                 self.remove_layout(layout)?;

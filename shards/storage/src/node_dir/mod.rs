@@ -51,8 +51,8 @@ pub struct NodeDir {
     path: PathBuf,
     identity: Identity,
     keyring: Keyring,
-    /// True if the last shutdown was clean. A tool that changes no acknowledged data can then mark the directory as
-    /// cleanly shut down again.
+    /// True if the last shutdown was clean. An offline tool may then restore the clean-shutdown mark when it exits,
+    /// provided that it changed no acknowledged data.
     may_stay_clean: bool,
     notices: Vec<String>,
     hold: Arc<Hold>,
@@ -158,8 +158,8 @@ impl NodeDir {
         self.replace_identity(Identity { is_clean: true, ..self.identity.clone() })
     }
 
-    /// Releases the directory after an offline tool has used it. Restores the clean-shutdown mark if the mark was set
-    /// when the tool opened the directory and `has_lost` is false, meaning that no data was lost.
+    /// Releases the directory after an offline tool has used it. If the directory was marked as cleanly shut down
+    /// before, the mark is restored, unless data was lost (`has_lost`).
     pub fn close_as_found(self, has_lost: bool) -> Result<(), DirectoryError> {
         if self.may_stay_clean && !has_lost { self.close_clean() } else { Ok(()) }
     }
@@ -190,8 +190,8 @@ impl Held {
         Ok(Held { path, hold, keyring: keyring.clone(), found, notices })
     }
 
-    /// Finishes opening the data directory. Writes the identity file, and re-encrypts the per-file keys under the first
-    /// cluster key.
+    /// Finishes opening the data directory, and writes `identity` to its identity file. After a rotation of the cluster
+    /// key, also re-encrypts each file's own encryption keys under the new one.
     fn open_as(mut self, identity: Identity, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
         let mut may_stay_clean = false;
         if let Some(found) = &self.found {

@@ -14,8 +14,8 @@ use crate::mirrored_file::MirroredFile;
 
 pub(super) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("node-key", 1), growth_bytes: Some(0) };
 
-/// Reads the private key in `directory`. If there is none, or neither copy is usable, `draw` generates a new one; other
-/// nodes then treat the directory as new.
+/// Reads the node's private key from `directory`. If the key file is missing or both its copies are unusable, calls
+/// `draw` to generate a new key. Other nodes then treat the directory as new.
 ///
 /// # Errors
 /// The files cannot be read or written.
@@ -28,7 +28,8 @@ pub fn node_key(
     let found = run_ready(FILE.read::<_, String>(&files)).map_err(DirectoryError::within(directory))?.value;
     let key = found.as_deref().map(|text| from_text(text, directory, keyring)).transpose()?.unwrap_or_else(draw);
     let text = to_text(&key, keyring);
-    // An existing key is rewritten when encryption is enabled or the cluster key changes.
+    // Write the file if the private key is new, or if its encrypted form has changed because encryption was enabled or
+    // the cluster key rotated.
     if found.as_ref() != Some(&text) {
         run_ready(FILE.write(&files, &text)).map_err(DirectoryError::within(directory))?;
         for name in FILE.paths() {

@@ -94,9 +94,9 @@ pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, Directory
 /// The admin socket, which exists even before the node has joined a cluster.
 const ADMIN_SOCKET: &str = "admin.sock";
 
-/// Refuses a directory that seems to belong to something else: it has no identity file, but contains unexpected files.
-/// The files of a node that is waiting to join its cluster are expected. So are the lock file and a partly written
-/// identity file, which a crash during creation can leave behind.
+/// Refuses a directory that seems to belong to something else, because it has unexpected files and no identity file.
+/// Two kinds of files are accepted: those of a node that is waiting to join its cluster, and those left by a crash
+/// during creation (the lock file and a partly written identity file).
 pub(super) fn refuse_strangers(path: &Path) -> Result<(), DirectoryError> {
     let names = identity::FILE.paths();
     if names.iter().any(|name| path.join(name).exists()) {

@@ -23,8 +23,8 @@ const FILE: MirroredFile = MirroredFile {
     growth_bytes: Some(GROWTH_BYTES),
 };
 
-/// The file that stores the data directory's ID until the cluster topology records it. With this file, the directory
-/// keeps its ID if the node crashes while joining a cluster.
+/// The file that stores the data directory's ID until the cluster topology records that ID. It preserves the ID if the
+/// node crashes while joining a cluster.
 pub(super) const DISK: MirroredFile = MirroredFile { format: CheckedJson::new("disk", 1), growth_bytes: Some(0) };
 
 /// Returns the ID of a data directory that belongs to no cluster yet. If the directory has no ID, the random number
@@ -42,9 +42,9 @@ pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     Ok(drawn)
 }
 
-/// Reads the topology that [`write_topology`] stored in `directory`, or returns `None` if there is none. Also fails if
-/// the directory has any file that `keyring` cannot decrypt. Startup reads the topology first, so a missing key is
-/// noticed before anything is changed.
+/// Reads the topology that [`write_topology`] stored in `directory`, or returns `None` if there is none. Fails if
+/// `keyring` cannot decrypt every file in the directory. Startup calls this first, so a missing cluster key is noticed
+/// before anything is changed.
 pub fn read_topology(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
     if !directory.is_dir() {
         return Ok(None);
@@ -58,8 +58,9 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     let remedy =
         "restore the files topology and topology.copy from a backup, or join the cluster again with an empty directory";
     let text = found.or_damaged(remedy).map_err(DirectoryError::within(directory))?.unwrap_or_default();
-    // Refuse an unencrypted topology next to encrypted files, because the topology is always encrypted first. It lists
-    // the users, so accepting a replaced one would expose the data to anyone who can write to this directory.
+    // The topology is always encrypted before any other file, so a plaintext one next to encrypted files must have been
+    // swapped in. Refuse it: the topology lists the users, so anyone who can write to this directory could otherwise
+    // gain access to the data.
     if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
         let what = format!("the files in {} are encrypted, but its topology is not", directory.display());
         return Err(DirectoryError::Unfit(format!("{what}, so the topology file must have been replaced; {remedy}")));
@@ -78,7 +79,7 @@ pub fn write_topology(directory: &Path, keyring: &Keyring, bytes: &[u8]) -> Resu
     run_ready(FILE.write_each(&disk, keyring, |_| &text)).map_err(DirectoryError::within(directory))
 }
 
-/// Writes the topology again if it is not encrypted under the first cluster key.
+/// Re-encrypts the topology file under the current cluster key, unless it already uses that key.
 pub(super) fn seal_again(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
     if !keyring.encrypts() {
         return Ok(());

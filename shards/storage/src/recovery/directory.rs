@@ -77,9 +77,9 @@ pub(super) async fn open<D: Disk>(
     Ok(directory)
 }
 
-/// Takes over the data losses that the sorted store reports: durably adds them to the shard's wounds (ranges with lost
-/// data), and then tells the store to forget them. If the store's last LSN is lower than the manifest says, any record
-/// up to the manifest's LSN counts as possibly lost.
+/// Durably moves the data losses reported by the sorted store into the shard's own list of lost ranges. The store then
+/// forgets them. If the store ends at a lower LSN than the manifest says, every record up to the manifest's LSN counts
+/// as possibly lost.
 async fn take_losses<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,
@@ -134,7 +134,8 @@ async fn read_wounds<D: Disk>(
     Ok(())
 }
 
-/// Returns a wound (record of lost data) for a loss of unknown extent: any record up to LSN `upto` may be missing.
+/// Describes a data loss of unknown extent, as a `Wound` that covers the whole ring. Any record up to LSN `upto` may be
+/// missing.
 pub(super) fn everything(upto: Lsn, what: &str, unix_seconds: u64) -> Wound {
     Wound { cause: WoundCause::ManifestLost, ..Wound::of_store((0, u128::MAX), upto, None, what, unix_seconds) }
 }

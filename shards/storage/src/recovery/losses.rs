@@ -40,7 +40,7 @@ impl Losses {
         self.push_range(to, cause, what);
     }
 
-    /// Records the loss of an unknown number of log records, with LSNs between `from` and `upto`.
+    /// Notes that an unknown number of log entries were lost, somewhere between the LSNs `from` and `upto`.
     pub(super) fn lose_unknown(&mut self, from: Lsn, upto: Lsn, cause: WoundCause, what: &str) {
         self.records += 1;
         let what = format!("an unknown number of records from lsn {} on are missing: {what}", from.0);
@@ -51,8 +51,8 @@ impl Losses {
         self.ranges.push(Wound { cause, ..Wound::of_store((0, u128::MAX), upto, None, &what, 0) });
     }
 
-    /// Removes the key of `record` from the set of lost keys. `record` is intact and newer than the lost record, so it
-    /// supersedes that record.
+    /// Removes the key of `record` from the set of lost keys. The intact `record` overwrites the key, so the loss of an
+    /// older write to it does not matter.
     pub(super) fn heal(&mut self, record: &LogRecord<'_>) {
         let (LogRecord::Object { token, routed, .. } | LogRecord::Removed { token, routed }) = record else { return };
         if !self.keys.is_empty() {
@@ -60,7 +60,7 @@ impl Losses {
         }
     }
 
-    /// The number of lost records, including those whose keys have a later record.
+    /// Returns the number of lost log records, including those whose keys were overwritten later.
     pub(super) fn records(&self) -> u64 {
         self.records
     }

@@ -41,8 +41,8 @@ pub struct RecoverOptions {
     pub unix_seconds: u64,
     /// The ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
-    /// True if no other node can hold data for this shard. A new, empty directory then counts as complete, rather than
-    /// as missing data.
+    /// True if no other node can hold data that belongs to this shard. A new, empty directory then counts as complete,
+    /// and need not be filled from other replicas.
     pub lacks_nothing: bool,
     pub store: StoreLimits,
     pub wal: WalLimits,
@@ -72,8 +72,8 @@ pub struct RecoveryReport {
     pub records_replayed: u64,
     /// The number of log records skipped because the sorted store already has them.
     pub records_skipped: u64,
-    /// The number of log records written directly to the sorted store, because the memtable was full or the log was
-    /// damaged.
+    /// The number of log records that recovery wrote to the sorted store instead of leaving them in the memtable. This
+    /// happens if the memtable fills up or the log is damaged.
     pub records_checkpointed: u64,
     /// The number of lost log records that were, or may have been, acknowledged. It includes records whose keys were
     /// written again later.
@@ -105,7 +105,8 @@ pub struct Recovered {
     pub position: WalPosition,
     pub manifest: Manifest,
     pub report: RecoveryReport,
-    /// The values stored by [`crate::StoreJob::keep_value`]. Each may be missing or outdated, but is never damaged.
+    /// The small metadata values, such as repair progress, saved by [`crate::StoreJob::keep_value`]. A value may be
+    /// missing or outdated, but is never corrupt.
     pub values: NamedValues,
 }
 
@@ -142,7 +143,8 @@ pub async fn recover<D: Disk>(
     if let Some(error) = replay.failure.take() {
         return Err(error);
     }
-    // Leave out the last segment here, because its size is counted as bytes are written to it.
+    // Count the existing log segments towards the log size that triggers a checkpoint. Skip the last one, whose bytes
+    // are counted as they are written.
     let ended = on_disk.live.iter().rev().skip(1);
     replay.store.count_log_files(ended.map(|live| live.header.bytes).sum());
     if on_disk.live.iter().any(|live| live.awaits_encryption) {

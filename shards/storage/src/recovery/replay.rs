@@ -1,7 +1,7 @@
-//! Replays the log: applies its records in order, each once, and counts the missing ones.
+//! Replays the write-ahead log: applies each record once, in order, and counts the missing records.
 //!
-//! A segment is valid up to the first record of the next segment. Its later records were never acknowledged: the writer
-//! abandoned them, or an earlier recovery cut them off.
+//! Consecutive segments can overlap in their LSNs. A segment is then valid only up to the first LSN of the next one.
+//! Its records beyond that were never acknowledged: the writer abandoned them, or an earlier recovery cut them off.
 
 use super::RecoveryReport;
 use super::losses::Losses;
@@ -24,14 +24,14 @@ pub(super) struct Replay<'a> {
     /// The lowest LSN that has been neither replayed nor counted as lost.
     next: Lsn,
     upto: Lsn,
-    /// A lower bound for the log's last durable LSN, from the manifest.
+    /// The LSN that the log must at least reach, according to the manifest.
     end: Lsn,
-    /// True if the shard stopped cleanly, so that `end` is exactly the end of the log.
+    /// True if the shard stopped cleanly. `end` is then the log's exact last LSN, not just a lower bound.
     is_sealed: bool,
     /// The first LSN of each unusable segment file.
     unusable: Vec<Lsn>,
-    /// The last LSN that the replay has written to the sorted store, and the upper bound on the hybrid logical clock's
-    /// timestamps at that LSN. `None` if the replay has not written to the sorted store.
+    /// The latest checkpoint written during the replay, if any. It holds the checkpoint's last LSN, and an upper bound
+    /// on the timestamps issued up to that LSN.
     pub(super) spilled: Option<(Lsn, u64)>,
     pub(super) losses: Losses,
     /// True if the log is damaged, even if no record is missing.
@@ -96,15 +96,15 @@ impl<'a> Replay<'a> {
         {
             batch.into_iter().filter(|(lsn, _)| *lsn < limit).for_each(|(lsn, record)| self.take(lsn, record));
         }
-        // Nothing is lost if the segment was read up to its limit, or if it ends before the checkpoint, whose records
-        // the sorted store has.
+        // Nothing is lost if the segment was read up to `limit`. Nor is anything lost if the last checkpoint already
+        // covers all of its records.
         if limit <= reader.next_lsn() || limit <= self.upto.next() {
             return;
         }
         let is_short = (bytes.len() as u64) < live.header.bytes;
         let next = reader.next_lsn();
-        // The records missing after this segment are accounted for if they were in an unusable file, which is reported
-        // separately.
+        // A gap after this segment is not damage of this segment if the missing records were in another, unusable file.
+        // That file is reported separately.
         let is_explained = !is_short && self.unusable.iter().any(|first| next <= *first && *first < limit);
         match reader.end() {
             SegmentEnd::Clean if (cut.is_none() && !is_short) || is_explained => {}
@@ -136,7 +136,8 @@ impl<'a> Replay<'a> {
             && let Some((at, header)) = batches.last()
         {
             let mut records = header.records(reader.salt(), reader.bytes_from(*at), true);
-            // Drop a damaged last batch beyond the log's known end: it was still being written when the power failed.
+            // Drop the last batch if it is damaged and starts after the log end recorded in the manifest. It is a torn
+            // write, interrupted by a power failure.
             if self.end < header.first_lsn && records.any(|(_, _, record)| record.is_err()) {
                 batches.pop();
             }
@@ -162,11 +163,11 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// True if batches may have been lost from the end of the log segment, after the last one that was found.
+    /// True if the log segment may have had more batches after the last one found, which would then be lost.
     fn may_have_gone_on(&self, reader: &SegmentReader<'_>, behind: usize) -> bool {
         let is_exact = self.is_sealed && self.next == self.end.next();
-        // An all-zero page after the last good batch proves that no batch followed, because a batch starts with
-        // non-zero bytes directly after the previous one.
+        // If the page after the last good batch is all zeros, no further batch was written. A batch would start right
+        // there, with non-zero bytes.
         let next_page = reader.bytes_from(behind.next_multiple_of(PAGE_BYTES)).get(..PAGE_BYTES);
         let has_empty_place = next_page.is_some_and(|page| page.iter().all(|&byte| byte == 0));
         !is_exact && !has_empty_place
@@ -206,8 +207,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Records the loss of an unknown number of records. Skips all LSNs that they could have had, so that later records
-    /// get higher ones.
+    /// Notes that an unknown number of log records were lost. Skips every LSN that they could have had, so that none is
+    /// reused.
     pub(super) fn lose_unknown(&mut self, cause: WoundCause, what: &str) {
         let upto = Lsn(self.next.0 - 1 + LSN_GAP);
         self.losses.lose_unknown(self.next, upto, cause, what);
@@ -220,8 +221,8 @@ impl<'a> Replay<'a> {
         self.next = lsn.next();
     }
 
-    /// Writes a frozen memtable to the sorted store. If that fails, the replay keeps counting records, and recovery
-    /// returns the error at the end.
+    /// Writes a frozen memtable to the sorted store during the replay. An error does not stop the replay: it is saved,
+    /// and recovery returns it at the end.
     pub(super) fn spill(&mut self, full: FrozenMemtable) {
         self.spilled = Some((full.last_lsn(), full.hlc_bound()));
         if self.failure.is_none() {

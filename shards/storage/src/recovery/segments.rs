@@ -32,7 +32,8 @@ pub(super) struct Live {
     pub(super) fault: Option<Fault>,
     /// True if the segment is unencrypted although new files are encrypted.
     pub(super) awaits_encryption: bool,
-    /// True if parts of the segment are unreadable, so that a bad batch must not be mistaken for a torn write.
+    /// True if the disk could not read some pages of the segment. An invalid batch then counts as damage, not as a torn
+    /// write.
     pub(super) has_holes: bool,
 }
 
@@ -54,7 +55,8 @@ pub(super) async fn find<D: Disk>(
     report: &mut RecoveryReport,
 ) -> Result<FoundSegments, StorageError> {
     let manifest = &directory.manifest;
-    // If the manifest names no first segment, only segments begun after the checkpoint are replayed.
+    // Find the LSN of the first segment to replay. If the manifest names none, replay only the segments started after
+    // the last checkpoint.
     let first_live = match manifest.first_segment {
         _ if directory.is_rebuilt => Lsn(0),
         Lsn(0) => manifest.upto.next(),
@@ -91,7 +93,8 @@ pub(super) async fn find<D: Disk>(
                 let fault = hole.or(bad_copy).map(|what| fault("header", what));
                 on_disk.live.push(Live { id, path, header, fault, awaits_encryption, has_holes });
             }
-            // A segment gets its name only after its header is durable, so a bad header is damage.
+            // A bad header is damage and not a torn write, because a segment file gets its final name only after its
+            // header is durable.
             Err(HeaderFault::Bad(what)) => on_disk.unusable.push((id, fault("header", hole.unwrap_or(what)))),
         }
     }
@@ -99,9 +102,11 @@ pub(super) async fn find<D: Disk>(
     Ok(on_disk)
 }
 
-/// Removes the log segments at the end of the log that contain no complete batch. A segment overrides all records of
-/// earlier segments from its own first LSN on. Removing an empty segment therefore makes the overridden records valid
-/// again. Returns the content of the last remaining segment, if it had to be read.
+/// Removes trailing log segments that contain no complete batch. Returns the content of the last remaining segment, if
+/// it had to be read.
+///
+/// A segment invalidates all records of earlier segments from its own first LSN on. Removing an empty segment makes
+/// those records valid again.
 pub(super) async fn drop_empty_end<D: Disk>(
     disk: &D,
     on_disk: &mut FoundSegments,

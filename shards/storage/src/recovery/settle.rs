@@ -42,7 +42,8 @@ pub(super) async fn settle<D: Disk>(
         }
     }
     let Replay { sorted, mut store, spilled, losses, mut report, .. } = replay;
-    // Take the Bloom filter now, because nothing more is written to the sorted store before the shard starts serving.
+    // Install the sorted store's Bloom filters. They stay current, because nothing more is written to the store before
+    // the shard starts serving.
     store.take_filter(sorted.filter());
     report.records_lost = losses.records();
     let mut found = losses.into_wounds(options.unix_seconds);
@@ -56,8 +57,8 @@ pub(super) async fn settle<D: Disk>(
     let first_segment = segments.first().map_or(Lsn(0), |id| id.first);
     let mut manifest = directory.manifest;
     if let Some((upto, hlc_bound)) = spilled {
-        // Segments stay until the next checkpoint, unless they are damaged; replay skips records that the sorted store
-        // has.
+        // Keep an undamaged log's segments until the next checkpoint. This is safe, because a replay skips the records
+        // that are already in the sorted store.
         let first_segment = if is_damaged { Lsn(0) } else { first_segment };
         let hlc_bound = manifest.hlc_bound.max(hlc_bound);
         let (end, is_sealed) = (manifest.end.max(upto), manifest.is_sealed && !is_damaged);
@@ -109,8 +110,9 @@ async fn clear<D: Disk>(
     Ok(Vec::new())
 }
 
-/// Preallocates the log's reserve (a file held back for a full disk) if there is space for it. An existing reserve is
-/// kept even if it has shrunk, because the shard refills it later.
+/// Preallocates the log's reserve, a file that holds space for use on a full disk, and returns its size. Returns 0 if
+/// there is no space for it. An existing reserve is kept even if it has shrunk, because the shard enlarges it again
+/// later.
 async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
     let measure = async {
         let file = disk.open(RESERVE_PATH).await?;
@@ -119,8 +121,8 @@ async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
         io::Result::Ok((bytes?, awaits_encryption))
     };
     match measure.await {
-        // Keep the existing reserve file unless it awaits encryption, in which case the records written to it would be
-        // unencrypted.
+        // Keep the existing reserve file, unless it was created before encryption was enabled. Records written to such
+        // a file would be unencrypted.
         Ok((bytes, false)) if 0 < wanted && (wanted / RESERVE_KEPT_PART).max(1) <= bytes => {
             return Ok(bytes / PAGE_BYTES as u64 * PAGE_BYTES as u64);
         }

@@ -17,8 +17,8 @@ pub struct DirectoryHome {
     path: PathBuf,
     engine: Engine,
     cache_bytes: u64,
-    /// The lowest number that may be used in the name of the next database directory. Numbers are not reused, because
-    /// the background threads of a failed database may still write to its directory.
+    /// The lowest number that the next database directory may have in its name. Numbers are never reused, because a
+    /// failed database's background threads may still write to the old directory.
     next: u64,
 }
 

@@ -13,12 +13,12 @@ pub struct MemoryHome(Arc<Mutex<Content>>);
 #[derive(Clone, Debug, Default)]
 struct Content {
     entries: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Undo log since the engine was erased: each changed key with its previous value.
+    /// The undo log, used to simulate crashes: each changed key with its previous value. Erasing the engine clears it.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// The length of `undo` at each sync.
+    /// The length that the undo log had at each sync, so that a simulated crash can roll back to that sync.
     syncs: Vec<usize>,
     seal: Option<u64>,
-    /// True if every call to the engine panics, until the engine is erased.
+    /// A simulated fault: if true, every call to the engine panics. Erasing the engine clears the flag.
     is_broken: bool,
 }
 
@@ -28,8 +28,8 @@ impl MemoryHome {
         MemoryHome(Arc::new(Mutex::new(lock(&self.0).clone())))
     }
 
-    /// Simulates a crash. The last `syncs_lost` syncs are forgotten, and the content rolls back to the latest remaining
-    /// sync. Up to `changes_kept` of the changes made after that sync survive.
+    /// Simulates a crash that loses recent changes. The content rolls back as if the last `syncs_lost` syncs had never
+    /// happened. Of the changes that are thus unsynced, the first `changes_kept` survive.
     pub fn roll_back(&self, syncs_lost: usize, changes_kept: usize) {
         let content = &mut *lock(&self.0);
         content.syncs.truncate(content.syncs.len().saturating_sub(syncs_lost));

@@ -37,21 +37,22 @@ pub trait CatalogueEngine: Send + Sync {
     fn disk_bytes(&self) -> u64;
 }
 
-/// Manages the files of the embedded database (the engine) that holds a catalogue, and the catalogue's *seal*. The seal
-/// is a number that marks the catalogue as up to date. It is stored outside the engine, because the engine can roll
-/// back to an earlier state and the seal must not.
+/// Manages the on-disk state of a catalogue (an index of key names): the files of its embedded database, and its
+/// *seal*. The seal is a numbered marker that says the catalogue is up to date. It is stored outside the database,
+/// because it must not roll back when the database does.
 pub trait CatalogueHome: Send {
     /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
     fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;
     fn erase(&mut self) -> io::Result<()>;
-    /// Writes the seal, the number that marks the catalogue as up to date. Must not be called while a seal exists.
+    /// Writes the *seal*, an on-disk marker that the catalogue is up to date, with the given `number`. Any previous
+    /// seal must have been removed.
     fn seal(&mut self, number: u64) -> io::Result<()>;
-    /// Durably removes the seal (the marker of an up-to-date catalogue) and returns its number. Works even on a full
-    /// disk.
+    /// Durably removes the *seal*, the on-disk marker that the catalogue is up to date. Returns the seal's number, or
+    /// `None` if there was no seal. Works even on a full disk.
     fn take_seal(&mut self) -> io::Result<Option<u64>>;
 }
 
-/// Runs code that calls an engine, and converts a panic into an error.
+/// Runs `call`, which uses the embedded database, and converts any panic into an error.
 pub(super) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
         Err(damaged(format!("the key catalogue's storage engine panicked: {}", panic_text(&*panic))))
