@@ -79,11 +79,12 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
     Ok(Some(BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis }))
 }
 
-/// Checks that the cluster's members can write backups to `to`. When the first schedule is set, even members that are
-/// down must answer, or the check fails. This ensures that no member runs version 0.1.0, which cannot read a topology
-/// that contains a schedule.
+/// Checks that the cluster's members can write backups to `to`. Members that are down are skipped, unless the cluster
+/// has no backup schedule yet. In that case all members must answer, to prove that none runs version 0.1.0. That
+/// version cannot read a topology that contains a schedule.
 fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
-    // This node checks first, so that only one member initialises a new repository.
+    // Check the backup target from this node before asking the others. The check initialises a new backup repository,
+    // and only one member should do that.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;
     let seen = lifecycle.with_node(|node| Some((node.topology()?, node.status())));
     let (topology, status) = seen.flatten().ok_or_else(silent)?;

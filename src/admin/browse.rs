@@ -20,7 +20,7 @@ pub(super) async fn keys(State(admin): State<Admin>, head: Parts) -> Result<Json
 
 pub(super) async fn values(State(admin): State<Admin>, head: Parts) -> Result<Response, Refusal> {
     let query = Query::parse(&head.uri, &["key"])?;
-    // Serve one of these requests at a time, because an object can be several MiB in size.
+    // Serve only one `/values` request at a time to bound memory, because an object can be several MiB in size.
     let _turn = std::sync::Arc::clone(&admin.values_turn).lock_owned().await;
     let found = get_values(&admin.client(&head).await?, &query).await?;
     let needs_objects = 1 < found.values.len() && found.expires_at.is_some();

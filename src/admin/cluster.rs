@@ -169,7 +169,8 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
             let known = topology.keyspace(&order.name);
             let wanted = keyspace_of(&order, known.as_ref())?;
             let change = TopologyChange::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
-            // Changing N changes the ring; the other settings of a keyspace do not.
+            // Include the planned data moves in the response, because a new replication factor changes the ring. Other
+            // keyspace settings do not.
             let goal = topology.amended(&change).map_err(conflict)?.goal();
             return propose(node, &topology, change, moves_json(&topology, &goal, &node.status())?, true);
         }
@@ -203,9 +204,8 @@ fn propose(
     Ok(said)
 }
 
-/// Checks the effect of a topology change on availability, like [`judge`], but first gives recently started nodes time
-/// to connect. The check fails only if the change makes availability worse. While this node has not reached the others
-/// yet, keys already seem unavailable, so any change would appear harmless.
+/// Checks that a topology change does not reduce availability, like [`judge`], but first gives recently started nodes
+/// time to connect. Before they connect, their keys already seem unavailable, so any change would appear harmless.
 fn judge_patiently(node: &Node, topology: &Topology, then: &Topology) -> Result<Availability, Refusal> {
     let began = Instant::now();
     loop {
@@ -257,7 +257,8 @@ pub(super) fn decide(node: &Node, change: TopologyChange) -> Result<u64, Refusal
 
 fn cluster_json(topology: &Topology, status: &NodeStatus) -> Value {
     let copies = topology.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
-    // Compute the shares from `topology`, because the view in `status` may still be from an older epoch.
+    // Compute each member's share of the ring from `topology`, because `status` may still reflect an older topology
+    // version.
     let shares = topology.view(status.view.me).map_or_else(|_| Vec::new(), |view| view.ring.shares(copies.into()));
     let keepers = topology.keepers();
     let members = topology.members.iter().map(|member| {

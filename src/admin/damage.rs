@@ -65,7 +65,7 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
 /// The virtual nodes for which this node has lost data and is waiting for repair.
 struct Waiting {
     all: BTreeSet<VNode>,
-    /// The virtual nodes whose repair is waiting for an unreachable node.
+    /// The virtual nodes that cannot be repaired until an unreachable node returns.
     for_absent: BTreeSet<VNode>,
 }
 

@@ -55,7 +55,8 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     let RouteGuard { guard, route } = at;
     let (mut head, body) = request.into_parts();
     let needed = needed(&head.method, route);
-    // Probes are public, and must be answered under any load.
+    // Health probes skip the access check and the concurrency limit, because they are public and must be answered under
+    // any load.
     if needed == Needed::Probe {
         let caller = guard.entrance.admit_probe(&head);
         let answer = next.run(Request::from_parts(head, body)).await;

@@ -123,7 +123,7 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     summary
 }
 
-/// True if this health problem on a node blocks the transfer of keys to or from it.
+/// True if a node with this health problem cannot send or receive keys during a ring change.
 fn holds_up_moves(trouble: Trouble) -> bool {
     match trouble {
         Trouble::ShardSilent
@@ -166,8 +166,8 @@ fn peer_report(peer: &PeerStatus, missing: &MissingReplicas<'_>) -> Option<Membe
     let Some(MemberSaid { clock_ahead_millis, wounded_vnodes, pairs_behind, troubles, .. }) = peer.said else {
         return Some(MemberReport::default());
     };
-    // While any node is unreachable, all others have repair comparisons with it pending. Ignore those, so that healthy
-    // nodes are not reported as behind.
+    // While a node is unreachable, every other node has a backlog of anti-entropy comparisons with it. Ignore the
+    // backlog in that case, so that healthy nodes are not reported as out of sync.
     let comparisons_left = if missing.nodes.is_empty() { pairs_behind } else { 0 };
     // Peers of an older version report no health problems, only their clock offset, so derive the clock problem from
     // that.

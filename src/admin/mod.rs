@@ -69,7 +69,7 @@ struct Admin {
     /// The number of connections closed to admit new ones.
     evicted: Arc<AtomicU64>,
     memory: Arc<Mutex<Memory>>,
-    /// The database clients that the web page's key browser uses.
+    /// The database clients through which the web UI's key browser reads from this node.
     clients: Arc<Clients>,
     values_turn: Arc<tokio::sync::Mutex<()>>,
     /// The approximate time at which the process started.
@@ -127,7 +127,8 @@ pub(crate) fn start(
 fn router(admin: Admin, guard: Guard) -> Router {
     let guard = Arc::new(guard);
     let guarded = |route| from_fn_with_state(RouteGuard { guard: Arc::clone(&guard), route }, guard::pass);
-    // A layer applies only to routes added before it, so this one wraps only the fallback.
+    // Guard the 404 fallback separately. `layer` applies only to routes added before it, so this call does not affect
+    // the routes below.
     let nothing = Router::new().fallback(async || (StatusCode::NOT_FOUND, INDEX)).layer(guarded(None));
     let routes = routes().into_iter();
     let router = routes.fold(nothing, |router, (path, methods)| router.route(path, methods.layer(guarded(Some(path)))));
@@ -205,7 +206,7 @@ fn conflict(why: impl Display) -> Refusal {
     refusal(StatusCode::CONFLICT, why)
 }
 
-/// The error for a shard that has not answered in time.
+/// Returns the 503 response for a request that a shard has not answered in time.
 pub(crate) fn silent() -> Refusal {
     refusal(StatusCode::SERVICE_UNAVAILABLE, "a shard is not responding; try again")
 }
@@ -221,7 +222,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T
         let bad = |error: JsonRejection| refusal(StatusCode::BAD_REQUEST, error.body_text());
         let Json(order) = Json::<T>::from_request(request, state).await.map_err(bad)?;
         if let (Some(UnderstoodOrder(understood)), Ok(text)) = (understood, serde_json::to_string(&order)) {
-            // Cannot fail: a request has only one command.
+            // Store the parsed command for the audit log. `set` cannot fail, because a request has only one command.
             let _ = understood.set(text);
         }
         Ok(Order(order))

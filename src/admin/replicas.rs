@@ -16,9 +16,9 @@ use crate::quorums::emptied;
 pub(crate) struct MissingReplicas<'a> {
     /// The names of the unreachable nodes.
     pub(super) nodes: Vec<&'a str>,
-    /// The number of virtual nodes without an available majority of replicas in some keyspace.
+    /// The number of virtual nodes that lack a majority of available replicas, for at least one keyspace.
     pub(crate) vnodes_below_quorum: usize,
-    /// True if this node lacks data that an unreachable node may have.
+    /// True if this node is missing data, and one of the unreachable nodes may have that data.
     pub(super) are_awaited: bool,
 }
 
@@ -30,7 +30,8 @@ pub(crate) struct Answering<'a> {
     pub(crate) absent: Vec<&'a PeerStatus>,
     /// The virtual nodes for which this node is missing data.
     wounded: BTreeSet<VNode>,
-    /// Other nodes that have lost data in most of their virtual nodes.
+    /// The other nodes that have lost data in more than half of their virtual nodes. They count as entirely
+    /// unavailable.
     emptied: BTreeSet<NodeId>,
 }
 

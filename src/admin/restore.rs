@@ -72,9 +72,9 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     Ok(answer)
 }
 
-/// Restores the settings of one keyspace, and returns true if it was created or altered. An existing keyspace with a
-/// different conflict policy is left unchanged; the restore checks separately whether the backup's keys are compatible
-/// with it.
+/// Restores the settings of one keyspace. Returns true if the keyspace was created or altered. An existing keyspace
+/// with a different conflict policy is left unchanged. The restore checks separately whether the backup's keys are
+/// compatible with that policy.
 fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<bool, Refusal> {
     if !is_keyspace_name(&wanted.name) {
         let why = format!("{:?} is not a valid keyspace name; use the characters a-z 0-9 _ -", wanted.name);

@@ -69,7 +69,7 @@ impl Drop for AdminSocket {
 }
 
 /// True if a node can start in the data directory `data`. A new directory is unusable if it contains unrelated files.
-/// As a side effect, a new directory is assigned its random ID, which startup would otherwise do.
+/// As a side effect, assigns a new directory its random ID, ahead of the node's startup.
 fn is_fit(data: &Path, keyring: &Keyring) -> bool {
     match read_topology(data, keyring) {
         Ok(Some(_)) => true,
@@ -86,7 +86,8 @@ fn listen_at(path: &Path) -> Result<UnixListener, SocketError> {
     let new =
         || socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None);
     let socket = new().map_err(io::Error::from)?;
-    // The file inherits the mode of the unbound socket, so other users can never connect.
+    // Set the permissions before `bind`, which copies them to the socket file. Other users then have no window in which
+    // to connect.
     fchmod(&socket, Mode::RUSR | Mode::WUSR).map_err(io::Error::from)?;
     let bound = bind(&socket, &address).or_else(|error| {
         if error != Errno::ADDRINUSE {

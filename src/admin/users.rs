@@ -173,8 +173,8 @@ fn authority() -> Result<Authority, Refusal> {
 }
 
 fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal> {
-    // Also accept the keyspace of a Redis database that does not exist yet. Its first command creates it, and already
-    // needs the right.
+    // Also accept the keyspace of a Redis database that does not exist yet. The first Redis command creates that
+    // keyspace, so the user must be granted the right beforehand.
     let is_known = |name: &String| {
         name == ALL_KEYSPACES
             || rondo_shards::database_of(name).is_some()

@@ -102,7 +102,7 @@ impl Budget {
         Reservation { budget: self.clone(), used: 0, values: self.no_values(), reserve: None }
     }
 
-    /// Returns a permit for zero bytes of the memory pool for values. Other permits of that pool can be merged into it.
+    /// Returns an empty semaphore permit from the memory pool for values. Permits acquired later can be merged into it.
     pub(super) fn no_values(&self) -> OwnedSemaphorePermit {
         self.try_take(Pool::Values, 0).expect("the pools are never closed")
     }
@@ -110,12 +110,12 @@ impl Budget {
     /// Registers an upload or download that holds `bytes` bytes of `pool` until the client completes it. If the client
     /// is slow, it can then be disconnected to free that memory.
     pub(super) fn transfer(&self, head: &Parts, pool: Pool, bytes: usize) -> UnderWay {
-        // Fall back on a default connection handle, because requests in tests have none.
+        // Requests in tests have no connection handle, so fall back on a default one.
         self.0.transfers.begin(head.extensions.get().cloned().unwrap_or_default(), pool, bytes)
     }
 
-    /// Returns a guard that keeps `share` reserved until the response has been sent. `share` is the memory that `admit`
-    /// reserved for the request's headers and task.
+    /// Returns a guard that keeps a request's memory reserved until its response has been sent. `share` is the permit
+    /// that `admit` acquired for the request's headers and task.
     pub(super) fn hold_for_client(&self, head: &Parts, share: OwnedSemaphorePermit) -> ClientHold {
         let transfer = self.transfer(head, Pool::Requests, share.num_permits());
         ClientHold { _permits: [Some(share), None], _transfers: [Some(transfer), None] }
@@ -150,8 +150,8 @@ impl Reservation {
         if self.try_add(bytes) { Ok(()) } else { Err(busy()) }
     }
 
-    /// Reserves `bytes` more bytes for this request from the memory pool for values, which all requests share. Unlike
-    /// `add`, it never uses the fallback pool, and does not join the queue of requests that wait for memory.
+    /// Reserves `bytes` more bytes for this request from the shared memory pool for values. Unlike `add`, it does not
+    /// queue behind other requests, and never uses the fallback pool.
     pub(super) async fn add_shared(&mut self, bytes: usize) -> Result<(), Problem> {
         self.values.merge(self.budget.take(Pool::Values, bytes).await?);
         self.used += bytes;
@@ -186,7 +186,7 @@ impl Reservation {
                 }
             }
         };
-        // The caller detects a timeout with `try_add`.
+        // Ignore a timeout here. The caller notices it when its next `try_add` fails.
         let _ = timeout_at(until, wait).await;
     }
 

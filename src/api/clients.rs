@@ -94,7 +94,8 @@ async fn connect(
 ) -> Result<Client, Error> {
     let address = reachable(listen).to_string();
     let login = match login {
-        // Without certificate authorities the connection is unencrypted, but the password never leaves this machine.
+        // If the cluster has no CA, this connection is unencrypted. That is safe, because the password never leaves
+        // this machine.
         Some((user, password)) => {
             let login = Login::new(user, password);
             login.clone().trust_pem(authorities).map_or(login, Login::request_cluster_certificate)
@@ -104,7 +105,7 @@ async fn connect(
     Client::connect_beside_as(login.client_name(REST_CLIENT_NAME), node, &address).await
 }
 
-/// The certificates of all authorities, as PEM.
+/// Returns the cluster's CA certificates, concatenated in PEM format.
 fn pem_of_all(access: &Access) -> String {
     access.authorities.iter().map(pem_of).collect()
 }

@@ -76,8 +76,8 @@ impl Execution {
         }
     }
 
-    /// Lists one page of keys, and returns what `encode` makes of it: the encoded bytes, and any other value that the
-    /// caller needs from the page. The bytes are charged to the request's memory reservation.
+    /// Lists one page of keys, and encodes it with `encode`. Returns the encoded bytes, and any extra value that
+    /// `encode` extracts from the page. The bytes are charged to the request's memory reservation.
     pub(super) async fn list<T>(
         &mut self,
         wanted: &KeysWanted,
@@ -117,8 +117,8 @@ impl Execution {
         results
     }
 
-    /// Runs `operations` without repeating any, and drops each result that does not fit into the memory budget. Returns
-    /// two lists: the results of all operations, and the index and size in bytes of each dropped result.
+    /// Runs each of `operations` once, and drops any result that does not fit into the memory budget. Returns the
+    /// results of all operations, and a list of `(index, size in bytes)` for the dropped results.
     async fn attempt(
         &mut self,
         operations: Vec<Operation>,
@@ -131,7 +131,8 @@ impl Execution {
         };
         let admit = |index, outcome: &mut Outcome| {
             let (values, context) = parts_of(outcome);
-            // Count the causal context twice, because it grows by a third when encoded as text.
+            // Reserve twice the size of the causal context. That leaves space for its text encoding, which is a third
+            // larger.
             let bytes = size_of(values) + 2 * context.as_bytes().len();
             if !self.space.try_add(bytes) {
                 dropped.push((index, bytes));

@@ -132,7 +132,8 @@ impl Incoming {
     /// Reads and discards the rest of the request body, up to a limit. Many clients read the response only after
     /// sending the whole request, and lose it if the connection closes earlier.
     pub(super) async fn discard(&mut self, headers: &HeaderMap) {
-        // Skip draining if the client sent `Expect` and is still waiting: the response tells it not to send the body.
+        // Do not drain the body if the client is still waiting for `100 Continue`. The final response tells it not to
+        // send the body at all.
         let is_awaited = !self.body.is_end_stream() && (self.is_begun || !headers.contains_key(header::EXPECT));
         if is_awaited {
             let leftover = async {

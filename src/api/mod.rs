@@ -59,7 +59,7 @@ pub(crate) struct RestPort {
     ended: flume::Receiver<()>,
 }
 
-/// The timeouts of the port for slow clients.
+/// The timeouts that the HTTP port applies to slow clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
     /// The time allowed for a request's headers to arrive, counted from the start of the connection or from its last
@@ -91,7 +91,7 @@ struct Rest {
     port: watch::Receiver<()>,
 }
 
-/// The router state of the HTTP port: the shared REST state and the gRPC services.
+/// The state that the HTTP router passes to its handlers, for both REST and gRPC.
 #[derive(Clone)]
 struct Interfaces {
     rest: Arc<Rest>,
@@ -152,8 +152,8 @@ async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Re
             rest.respond(answer)
         }
         Err(problem) => {
-            // The refused request is not counted in the memory budget, so drain its body only over HTTP/1. There, one
-            // request per connection bounds how many such requests can wait.
+            // Drain the body of the refused request only over HTTP/1. Draining is not counted in the memory budget, so
+            // it needs another bound. HTTP/1 provides one by allowing a single request per connection.
             if head.version < Version::HTTP_2 {
                 body.discard(&head.headers).await;
             }
@@ -267,7 +267,7 @@ impl Rest {
     }
 }
 
-/// The principal of an admitted request.
+/// Returns the identity of the user who sent this request. The request must already be authenticated.
 fn principal_of(head: &Parts) -> Principal {
     head.extensions.get::<Caller>().and_then(|caller| caller.principal).unwrap_or_default()
 }

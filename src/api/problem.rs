@@ -116,8 +116,9 @@ impl Problem {
         Problem { detail: shortened(format!("{}; there are: {}", self.detail, names.join(", "))), ..self }
     }
 
-    /// Explains an "unknown keyspace" error for a keyspace that the HTTP server still lists as readable. The shards learn
-    /// of a change of the cluster a moment before the server does.
+    /// Rewords an "unknown keyspace" error to say that the keyspace was just dropped, or that access was just revoked.
+    /// Used if the HTTP server still lists the keyspace as readable. That can happen because the shards learn of
+    /// cluster changes a moment before the server does.
     pub(super) fn after_recent_change(self) -> Problem {
         let detail = "the keyspace has just been dropped, or this user's right to it has just been revoked".to_owned();
         Problem { detail, ..self }

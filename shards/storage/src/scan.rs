@@ -29,8 +29,8 @@ pub struct Scan {
     /// If set, the scan returns only objects written after this LSN. Objects imported in bulk have no log record, and
     /// are then never included.
     pub since: Option<Lsn>,
-    /// If set, the scan returns only the key names of this keyspace; the entries may lack digests and LSNs. Not allowed
-    /// with `whole`.
+    /// If set, the scan only lists the key names in this keyspace, and its entries may lack digests and LSNs. Cannot be
+    /// combined with `whole`.
     pub keyspace: Option<Bytes>,
     /// The size limit of a page, in bytes of keys and of any requested objects; capped at [`SCAN_BYTES_MAX`]. Once the
     /// limit is reached, the page ends after the remaining entries of the current token. Entries from the memtables can
@@ -47,13 +47,13 @@ pub struct Scanned {
     pub entries: Vec<ScanEntry>,
     /// The last token that the page covers; `None` if the scan is complete.
     pub upto: Option<u128>,
-    /// Keys whose objects are damaged. Each gets a wound (a record of lost data), and stays damaged until it is
-    /// overwritten.
+    /// The keys whose objects are damaged. Each is also reported as lost data in `wounds`, and stays damaged until it
+    /// is overwritten.
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
-    /// The number of keys that the scan read but did not return. It counts keys of other keyspaces, plus an estimate of
-    /// the keys last written before [`Scan::since`].
+    /// The number of keys that the scan read but filtered out. These are keys of other keyspaces, and keys last written
+    /// before [`Scan::since`]. The count of the latter is an estimate.
     pub skipped: usize,
     /// Wounds (ranges with lost data) for everything that the scan could not read. Their discovery time is left unset,
     /// because this code has no clock.
@@ -103,8 +103,8 @@ impl Scanned {
     /// Merges memtable entries into this scan page. `newer` must contain all memtable entries within the page's token
     /// ranges, each key once.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
-        // If a memtable entry is too old for the scan, the stored entry that it replaces is too old as well. Keep such
-        // a memtable entry only if the stored one is damaged.
+        // Drop memtable entries older than the scan's `since`; the versions on disk that they replace are older still.
+        // Keep such an entry only if the version on disk is damaged.
         let is_damaged = |entry: &Entry| self.unreadable.iter().any(|(token, _)| *token == entry.token);
         newer.retain(|entry| self.scan.wants(entry.lsn) || is_damaged(entry));
         newer.retain(|entry| self.scan.wants_key(&entry.routed));
@@ -114,7 +114,7 @@ impl Scanned {
             self.entries.retain(|entry| entry.token <= last);
             self.unreadable.retain(|(token, _)| *token <= last);
         }
-        // An overwritten key is not missing, even if the object that it replaces is damaged.
+        // Do not report a key as unreadable if a memtable holds a newer version of it.
         let is_newer = |token: u128, routed: &[u8]| newer.binary_search_by(|entry| key_of(entry).cmp(&(token, routed)));
         self.unreadable.retain(|(token, routed)| is_newer(*token, routed).is_err());
         let what = "a stored object is damaged";
@@ -192,7 +192,8 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         let entries = found.entries.len() + found.unreadable.len() + SCAN_RANGE_ENTRIES;
         left.entries_max = left.entries_max.saturating_sub(entries);
         if scan.since.is_some() && found.next.is_some() && 0 < left.bytes_max {
-            // The page ended early because the store skipped many entries older than `since`. Estimate their number.
+            // The page ended early because the store skipped many entries older than `since`. Estimate their number
+            // from the unused part of the page's entry limit.
             page.skipped += left.entries_max * SCAN_OLD_ENTRIES_COST;
         }
         page.skipped += found.entries.extract_if(.., |entry| !scan.wants_key(&entry.routed)).count();

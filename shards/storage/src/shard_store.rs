@@ -43,7 +43,7 @@ pub struct ShardStore {
     seeds: RandomState,
     active: Memtable,
     frozen: Frozen,
-    /// An emptied table whose allocations are reused for the next memtable.
+    /// An emptied memtable, kept so that the next memtable can reuse its allocations.
     room: Option<Memtable>,
     cache: ObjectCache,
     /// The filter of the keys that the sorted store may have. It does not cover keys that are only in the memtables.
@@ -120,8 +120,9 @@ impl ShardStore {
         self.filter = filter;
     }
 
-    /// True if the sorted store has a newer key filter than the one installed here. The store cannot free the space of
-    /// replaced runs until the old filter is dropped, so the caller should send [`crate::StoreRequest::Filter`].
+    /// True if the sorted store has a newer key filter than this shard uses. The old filter keeps compacted files open,
+    /// so their disk space cannot be freed. The caller should then request the new filter with
+    /// [`crate::StoreRequest::Filter`].
     pub fn is_filter_outdated(&self) -> bool {
         self.filter.is_outdated()
     }
@@ -210,11 +211,11 @@ impl ShardStore {
         }
     }
 
-    /// Clears the wounds (ranges with lost data) that have been repaired from other replicas.
+    /// Clears the wounds (ranges with lost data) after a repair from the other replicas.
     ///
-    /// If `has_single_copies` is true, some keys have no other replica to repair them from, so the wounds for actual
-    /// data losses stay. `votes` is false if this replica must not take part in Paxos for register keys yet. Each
-    /// cleared wound is then replaced by a `Promises` wound, which records that restriction.
+    /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
+    /// data losses then stay. `votes` is false if this replica must not take part in Paxos yet. Each cleared wound is
+    /// then replaced by a `Promises` wound, which records that restriction.
     ///
     /// Returns true if anything changed. The caller must then save the change ([`Wounds::note`]), or the next startup
     /// finds the old wounds.
@@ -223,8 +224,8 @@ impl ShardStore {
         core::mem::replace(&mut self.wounds, left) != self.wounds
     }
 
-    /// Prepares objects from other replicas for ingestion into the sorted store, bypassing the log. Each item of
-    /// `objects` is a token, a routed key and the object's canonical encoding.
+    /// Builds a memtable of objects from other replicas, to be written directly to the sorted store without logging.
+    /// Each item of `objects` is a token, a key with its keyspace prefix, and the object's canonical encoding.
     pub fn ingest<'a>(&mut self, objects: impl Iterator<Item = (u128, &'a [u8], Bytes)>) -> Arc<FrozenMemtable> {
         self.sorted_is_empty = false;
         let mut table = Memtable::default();
@@ -232,7 +233,8 @@ impl ShardStore {
             table.put(&HashedKey::new(&self.seeds, token, routed), Some(&object), Lsn(0));
         }
         let table = Arc::new(FrozenMemtable::new(table, Lsn(0), 0, None));
-        // From here on the sorted store may have these keys, so lookups must ask it.
+        // Add the keys to a temporary Bloom filter. The sorted store may receive them at any moment, so lookups must
+        // not treat them as absent.
         let mut filter = FilterBuilder::default();
         table.table.entries_in(&[(0, u128::MAX)]).for_each(|entry| filter.add(entry.token));
         self.ingest_table = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
@@ -285,13 +287,13 @@ impl ShardStore {
         self.hlc_bound
     }
 
-    /// The approximate number of objects in the memtables whose purge time is later than `horizon`.
+    /// Estimates how many deleted or expiring objects in the memtables cannot be purged yet at the time `horizon`.
     pub fn dead_objects(&self, horizon: u64) -> u64 {
         self.tables().map(|table| table.purgeable.waiting(horizon)).sum()
     }
 
-    /// Adds the next chunk of the active memtable's keys to the sample `recent`. Returns true when the whole memtable
-    /// has been visited.
+    /// Samples the active memtable's keys into `recent`, one chunk per call. Returns true once the whole memtable has
+    /// been visited.
     pub fn sample_recent(&self, recent: &mut RecentKeys) -> bool {
         recent.visit(&self.active, self.frozen_upto)
     }

@@ -41,7 +41,7 @@ impl ShardSizes {
                 set_aside_bytes: set_aside_in(&shard, &mut files_left),
                 unencrypted_bytes: unencrypted_bytes(&shard, &keyring),
             };
-            // The receiver may have been dropped.
+            // Ignore a send error: it only means that the caller has stopped waiting.
             let _ = answer.try_send(sizes);
         })
     }

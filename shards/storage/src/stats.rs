@@ -22,12 +22,12 @@ pub struct StoreStats {
     pub cache_hits_total: u64,
     /// Counter: lookups that must ask the sorted store.
     pub cold_total: u64,
-    /// Counter: disk reads that the executor has issued for lookups in the sorted store.
+    /// Counter: disk reads that the shard's own thread has issued for lookups in the sorted store.
     pub device_reads_total: u64,
-    /// Counter: lookups that the store thread has retried on the slow path, which searches the runs' summaries (key
-    /// indexes).
+    /// Counter: lookups that fell back on the slow path, in which the store thread searches the full key indexes on
+    /// disk.
     pub slow_gets_total: u64,
-    /// Counter: lookups of absent keys that the filter answered without a disk read.
+    /// Counter: lookups that needed no disk read, because the Bloom filter ruled out the key.
     pub filter_denied_total: u64,
     /// Counter: lookups of absent keys that passed the filter. The false-positive rate is
     /// `false positives / (false positives + denied)`.
@@ -36,8 +36,8 @@ pub struct StoreStats {
     pub filter_bytes: u64,
     /// Gauge: the number of keys in the sorted store's key filter.
     pub filter_keys: u64,
-    /// Gauge: the number of virtual nodes for which the key filter cannot rule out any key. This happens if memory is
-    /// short, or if their keys are not known (yet).
+    /// Gauge: the number of virtual nodes without a usable Bloom filter, for which no key can be ruled out. This
+    /// happens if memory is short, or if their keys are not known (yet).
     pub filter_vnodes_open: u64,
     /// Counter: entries evicted from the cache for lack of space.
     pub cache_evictions_total: u64,

@@ -20,9 +20,9 @@ impl StoreJob {
         StoreJob(Box::new(work))
     }
 
-    /// Creates a job that tells the store which data losses its shard has durably recorded ([`Wounds::note`]). If the
-    /// store has found more losses in the meantime, the store reports them to the shard, which records them and sends
-    /// this job again.
+    /// Creates a job that acknowledges data losses to the store. `noted` lists the losses that the shard has durably
+    /// recorded ([`Wounds::note`]). If the store has found more in the meantime, it reports them. The shard then
+    /// records those too, and sends this job again.
     pub fn losses_noted(noted: Wounds) -> StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));
@@ -36,8 +36,8 @@ impl StoreJob {
         })
     }
 
-    /// Creates a job that persists a named value, which the next startup finds in [`crate::Recovered::values`]. An
-    /// empty value removes the entry. The job syncs a file.
+    /// Creates a job that durably saves `value` under `name`, which involves a file sync. The next startup finds the
+    /// value in [`crate::Recovered::values`]. An empty value removes the entry.
     pub fn keep_value(name: &'static str, value: Bytes) -> StoreJob {
         StoreJob::new(move |store| {
             store.catalogue().into_iter().for_each(|store| store.keep_value(name, value.clone()))

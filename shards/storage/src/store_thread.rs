@@ -84,9 +84,9 @@ fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<F
 enum Moment {
     Asked(StoreRequest),
     Done(Flushed),
-    /// No message has arrived, but the `StoreWorker` has work that is due.
+    /// No message has arrived, but the `StoreWorker` has work to do.
     Quiet,
-    /// The request channel has closed.
+    /// The request channel has closed, because the shard has dropped its handle on the store thread.
     Alone,
     /// The flush thread has exited. It must have panicked, because it normally outlives the store thread.
     Lost,
@@ -109,11 +109,12 @@ impl Turns {
             Ok(Err(what)) => what.to_owned(),
             Err(panic) => format!("the storage thread panicked: {}", panic_text(&*panic)),
         };
-        // If the receiver was dropped, the answer is not needed.
+        // Ignore a send error: it only means that the shard has stopped listening.
         let _ = self.answers.send(StoreAnswer::Failed(failure));
     }
 
-    /// Runs the loop until the worker's last answer, or until the answer channel closes.
+    /// Runs the store thread's event loop until the worker reports that it has stopped, or until the answer channel
+    /// closes.
     fn run(&mut self, worker: &mut StoreWorker) -> Result<(), &'static str> {
         let start = Instant::now();
         loop {
@@ -140,8 +141,9 @@ impl Turns {
         }
     }
 
-    /// Waits for the next event, without blocking if work is already due. Requests have priority. While the worker has
-    /// a request queued, further requests stay in the bounded channel, which applies backpressure to the shard.
+    /// Waits for the next event, but does not block if work is already due. Requests have priority. If the worker
+    /// already has a request queued, leaves further requests in the bounded channel. This applies backpressure to the
+    /// shard.
     fn wait(&self, wait: Option<Duration>, is_free: bool) -> Moment {
         if wait == Some(Duration::ZERO) {
             let asked = if is_free { self.requests.try_recv().ok() } else { None };

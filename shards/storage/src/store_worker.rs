@@ -52,7 +52,7 @@ pub enum StoreRequest {
     Scan(Scan),
     /// Writes this frozen memtable durably to the sorted store. Only one checkpoint may be in progress.
     Checkpoint(Arc<FrozenMemtable>),
-    /// Read one page of records for another replica.
+    /// Reads one page of records, to be sent to another replica.
     Export(RangeExport),
     /// Applies this bulk change, bypassing the log. Only one may be in progress.
     Ingest(BulkChange),
@@ -74,20 +74,20 @@ pub enum StoreAnswer {
     /// One page of a scan; pass it to [`crate::ShardStore::scanned`].
     Scanned(Scanned),
     Exported(ExportedPage),
-    /// The checkpointed memtable is durable in the sorted store. The shard must write the manifest, then call
-    /// [`crate::ShardStore::checkpointed`].
+    /// A checkpoint has finished: this memtable is durable in the sorted store. The shard must write the manifest, then
+    /// call [`crate::ShardStore::checkpointed`].
     Applied(Arc<FrozenMemtable>),
     /// The [`BulkChange`] has finished. If `is_whole` is true, all of it is durable. Otherwise it may have been applied
     /// only in part.
     Ingested {
         is_whole: bool,
     },
-    /// Compaction has found these token ranges unreadable. It waits until the shard confirms, with
-    /// [`StoreJob::losses_noted`], that it has recorded the loss.
+    /// Compaction has found these token ranges unreadable. It cannot continue until the shard records the loss, and
+    /// confirms that with [`StoreJob::losses_noted`].
     Lost(Vec<Wound>),
-    /// The checkpoint failed for this reason, and will be retried.
+    /// A checkpoint (memtable flush) has failed, and will be retried. The string gives the reason.
     Down(String),
-    /// A checkpoint that had failed has succeeded on a retry.
+    /// The store works again: the retry of a failed checkpoint (memtable flush) has succeeded.
     Up,
     /// The store thread has exited unexpectedly; no further answers follow.
     Failed(String),
@@ -98,7 +98,7 @@ pub enum StoreAnswer {
 /// The checkpoint in progress.
 struct Checkpoint {
     table: Arc<FrozenMemtable>,
-    /// When the next attempt is due; `None` while a task is writing the checkpoint.
+    /// The time of the next attempt to write the checkpoint. `None` while an attempt is in progress.
     write_at: Option<Duration>,
     /// The current retry delay; zero if the checkpoint has not failed.
     wait: Duration,
@@ -124,12 +124,12 @@ impl Checkpoint {
 /// and tasks, and waits until the next step is due.
 pub struct StoreWorker {
     store: Box<dyn SortedStore>,
-    /// The LSN up to which the sorted store durably holds all records.
+    /// The highest LSN that has been flushed to the sorted store. All records up to it are durable there.
     upto: Lsn,
     requests: VecDeque<StoreRequest>,
     scans: VecDeque<Scan>,
-    /// True if the worker's last step read a page of a scan. A pending checkpoint or job then goes before the next
-    /// page.
+    /// True if the worker's last step read a scan page. A pending checkpoint or job then takes priority over the next
+    /// page, so that scans cannot starve it.
     has_just_scanned: bool,
     checkpoint: Option<Checkpoint>,
     /// A pending bulk change, which starts when no checkpoint is in progress.
@@ -300,12 +300,13 @@ impl StoreWorker {
             self.is_ingesting = true;
             self.task = Some(change.begin(&mut *self.store, self.upto));
         } else if let Some(job) = self.jobs.pop_front() {
-            // Catch a panic in the job. The job's owner learns of the failure because its reply channel closes.
+            // Keep the worker alive if the job panics. The sender of the job notices the failure when its reply channel
+            // closes.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
                 tracing::error!(panic = panic_text(&*panic), "a task of the storage engine panicked");
             }
-            // Report the store's data losses after each job. The shard sends a job every few seconds, so losses are
-            // reported regularly.
+            // Report any data losses after each job. This serves as a periodic report, because the shard sends a job
+            // every few seconds.
             self.answers.extend(Some(self.store.losses()).filter(|losses| !losses.is_empty()).map(StoreAnswer::Lost));
         }
     }
@@ -327,7 +328,8 @@ impl StoreWorker {
     /// Handles the result of the checkpoint or bulk change that was written on another thread. A failed checkpoint is
     /// retried as a whole after a delay.
     pub fn task_done(&mut self, outcome: Result<(), SortedStoreError>, now: Duration) {
-        // The shard must have the new filter before it drops the written keys from memory.
+        // Send the new Bloom filter before reporting the write. The shard then drops the written keys from memory, and
+        // the old filter would treat them as absent.
         self.send_filter();
         if core::mem::take(&mut self.is_ingesting) {
             if let Err(error) = &outcome {

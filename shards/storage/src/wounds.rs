@@ -27,7 +27,8 @@ pub enum WoundCause {
     StoreRot,
     /// The sorted store as a whole could not be used.
     StoreLost,
-    /// The shard's manifest was lost, so it is unknown how much data the store and the log should hold.
+    /// The shard's manifest was lost. Without it, the shard cannot tell whether its sorted store and its log are
+    /// complete.
     ManifestLost,
     /// The directory is new or restored from a backup: it lacks data that the other replicas have.
     NewDirectory,
@@ -75,13 +76,13 @@ impl fmt::Display for WoundCause {
     }
 }
 
-/// A token range whose keys may have lost writes.
+/// Records a data loss: writes to the keys in this token range may be missing from this replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wound {
     pub from: u128,
     pub to: u128,
-    /// The highest LSN whose write may be missing.
+    /// Writes up to and including this LSN may be missing. Later writes are not affected.
     #[serde(with = "LsnNumber")]
     pub upto: Lsn,
     /// The number of missing objects, if it is known exactly.
@@ -132,8 +133,8 @@ const AND_MORE: &str = " (and more)";
 #[serde(from = "Vec<Wound>", into = "Vec<Wound>")]
 pub struct Wounds {
     wounds: Vec<Wound>,
-    /// For each index in `wounds`, the highest end token of all wounds up to that index. It bounds the search for the
-    /// wounds that cover a token.
+    /// The running maximum of the end tokens in `wounds`: element `i` is the maximum over `wounds[..=i]`. It bounds the
+    /// search for the ranges that contain a token.
     reach: Vec<u128>,
 }
 
@@ -188,24 +189,25 @@ impl Wounds {
         candidates.filter(move |wound| token <= wound.to && wound.cause != WoundCause::Promises)
     }
 
-    /// True if the object written at `lsn` under `token` may be outdated because a later write was lost. Pass `Lsn(0)`
-    /// for an absent key. Data that is missing only because the data directory is new does not count as lost.
+    /// True if a newer version of an object may have been lost. The object has the token `token`, and was written at
+    /// `lsn`. Pass `Lsn(0)` for an absent key. Data that is missing only because the data directory is new does not
+    /// count as lost.
     pub fn doubt(&self, token: u128, lsn: Lsn) -> bool {
         let is_loss = |wound: &&Wound| wound.cause.is_loss() && lsn <= wound.upto;
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
     }
 
-    /// Returns only the wounds for data that this directory once had and has lost. Omits the wounds with the causes
-    /// `NewDirectory` and `Promises`.
+    /// Returns only the wounds (damaged token ranges) in which this data directory has actually lost data. Omits those
+    /// with the causes `NewDirectory` and `Promises`.
     pub(crate) fn losses(&self) -> Wounds {
         self.iter().filter(|wound| wound.cause.is_loss()).cloned().collect::<Vec<_>>().into()
     }
 
     /// Returns the wounds (ranges with lost data) that remain after a repair from the other replicas.
     ///
-    /// If `has_single_copies` is true, some keys have no other replica to repair them from, so the wounds for actual
-    /// data losses remain. `votes` is false if this replica must not take part in Paxos for register keys yet. Each
-    /// range then keeps a `Promises` wound, which records that restriction.
+    /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
+    /// data losses then remain. `votes` is false if this replica must not take part in Paxos yet. Each range then keeps
+    /// a `Promises` wound, which records that restriction.
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {

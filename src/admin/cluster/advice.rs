@@ -18,7 +18,7 @@ use crate::metrics::shard_threads;
 
 /// Placeholder name of the hypothetical new node.
 const NEWCOMER: &str = "another-node";
-/// Placeholder name of a rack without members.
+/// The placeholder name of a new rack for the hypothetical additional node.
 const NEW_RACK: &str = "another-rack";
 /// The CPU or disk utilisation at or above which adding a node is advised. The remaining capacity is headroom for
 /// taking over the load of a failed node.
@@ -64,7 +64,8 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
         let goal = balanced(&joined, joined.goal());
         Ok((rack.to_owned(), joined, goal))
     };
-    // Choose the rack for the new node that leaves the most loaded node with the fewest virtual nodes.
+    // Try the new node in each rack. Choose the rack that minimises the largest number of virtual nodes on any one
+    // node.
     let fullest = |(_, joined, goal): &(String, Topology, Goal)| {
         joined.plan(goal).shares.iter().map(|share| share.held_after).max()
     };

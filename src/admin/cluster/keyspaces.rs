@@ -44,9 +44,9 @@ pub(crate) struct KeyspaceOrder {
     pub(crate) ttl_max: Option<String>,
 }
 
-/// Lists all keyspaces with their effective settings, as JSON. Register keyspaces use strict majority quorums
-/// regardless of their settings. The only exception is the setting `read = one`, which lets a single replica answer the
-/// reads of Redis clients.
+/// Lists all keyspaces with their effective settings, as JSON. Register (compare-and-set) keyspaces use strict majority
+/// quorums, whatever is configured. The only exception is `read = one`, which lets a single replica answer reads from
+/// Redis clients.
 pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);
@@ -97,7 +97,8 @@ pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Re
     Ok(keyspace)
 }
 
-/// Parses the text `said` and stores the result in `value`. Leaves `value` unchanged if `said` is `None`.
+/// Parses an optional setting into `value`. `said` is the text that the operator gave; if it is `None`, `value` stays
+/// unchanged.
 fn set<T, E: Display>(
     value: &mut T,
     what: &str,

@@ -12,8 +12,8 @@ use crate::admin::replicas::Answering;
 use crate::admin::{Refusal, conflict};
 use crate::quorums::{can_lose, refused_default};
 
-/// Plans a rebalancing. `aim` gives the desired weights, racks and replica counts, and the result is `aim` with the
-/// steps that lead there. The steps move as little data as possible while still distributing it evenly.
+/// Plans a rebalancing towards `aim`, the desired weights, racks and replica counts. Returns `aim` with its `steps`
+/// filled in. The steps move as little data as possible while still distributing it evenly.
 pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
     let steps = topology.plan(&aim).steps;
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
@@ -27,7 +27,8 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     let name = |place: u16| topology.members[usize::from(place)].name.as_str();
     let (now, then) = (shares(topology, &topology.standing())?, shares(topology, goal)?);
 
-    // Estimate the sizes by assuming that each copy of a virtual node is about as large as the copies on this node.
+    // Estimate the bytes to move from this node's own data: assume that every replica of a virtual node has the average
+    // size of those stored here.
     let bytes: u64 = status.shards.iter().map(|shard| shard.store.live_bytes + shard.store.memtable_bytes).sum();
     let own = topology.members.iter().position(|member| member.name == status.name);
     let own_copies = own.map_or(1, |own| now[own].held.max(1)) as u64;
@@ -70,11 +71,11 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
 /// reachable.
 ///
 /// # Errors
-/// Fails if any step of the change would make more keys lack a quorum. Also fails if a step would make the cluster
-/// refuse requests that currently succeed at the default consistency level.
+/// Fails if any step of the change would leave more keys without a quorum. Also fails if, after any step, requests at
+/// the default consistency level would stop succeeding.
 pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -> Result<Availability, Refusal> {
     let answering = Answering::of(status);
-    // During and after a move, quorums must also be reached in the next ring.
+    // Evaluate quorums on the target ring, because requests must reach a quorum there both during and after a move.
     let judge = |topology: &Topology, goal: &Goal| -> Result<Availability, Refusal> {
         let (ring, keyspaces) = last_ring(topology, goal)?;
         Ok(Availability::of(&ring, &keyspaces, |vnode, node| answering.has(vnode, node)))

@@ -17,11 +17,11 @@ pub(crate) struct RecoveryOrder {
     /// Members that will never come back
     #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,…")]
     lost: Vec<String>,
-    /// Serve keys that have lost most of their replicas from the remaining ones
+    /// For keys that have lost a majority of their replicas, serve requests from the remaining replicas
     #[arg(long)]
     #[serde(default)]
     write_off: bool,
-    /// Proceed even if half of the members or fewer are left; all the others must be listed as lost, and must stay
+    /// Proceed even if no majority of the members is left; all other members must be listed as lost, and must stay
     /// switched off
     #[arg(long)]
     #[serde(default)]
@@ -40,7 +40,7 @@ pub(super) fn plan(
 ) -> Result<(TopologyChange, Value), Refusal> {
     for name in &order.lost {
         place_of(topology, name)?;
-        // A reachable node still counts as lost if it runs on a new, empty data directory.
+        // Refuse to treat a reachable node as lost, unless it has come back with a new, empty data directory.
         let is_as_ever = |peer: &PeerStatus| peer.name == *name && peer.is_up && !has_other_disk(topology, peer);
         if *name == status.name || status.peers.iter().any(is_as_ever) {
             return Err(conflict(format!("{name} is reachable, so it is not lost: use `rondo cluster leave` instead")));

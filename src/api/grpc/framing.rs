@@ -40,7 +40,7 @@ pub(super) fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
     [0, a, b, c, d]
 }
 
-/// The trailers of an answer that ends with `status`.
+/// Builds the HTTP trailers that end a gRPC response with `status`.
 pub(super) fn trailers(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::new();
     status.add_header(&mut trailers).expect("tonic encodes the text for a header");
@@ -52,7 +52,8 @@ pub(super) fn response(body: Body) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"))], body).into_response()
 }
 
-/// The length of the first message including its prefix; `None` until the prefix has arrived.
+/// Returns the length of the first gRPC message in `beginning`, including its length prefix. Returns `None` until the
+/// whole prefix has arrived.
 fn announced(beginning: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *beginning.first_chunk::<PREFIX_BYTES>()?;
     Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)

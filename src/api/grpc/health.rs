@@ -1,4 +1,4 @@
-//! The health service of gRPC, for probes of Kubernetes and load balancers.
+//! The gRPC health service, which Kubernetes and load balancers use for their probes.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -25,7 +25,8 @@ use crate::api::{Incoming, Problem, Rest};
 use crate::cli::text::unix_millis_of;
 use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, GRPC_WATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 
-/// A view of a [`BatchRequest`] that only counts its operations, so that decoding it allocates no memory.
+/// A minimal form of [`BatchRequest`], used only to count the operations. Decoding it skips their content, and
+/// allocates no memory.
 #[derive(Message)]
 struct BatchOutline {
     #[prost(message, repeated, tag = "1")]
@@ -80,7 +81,8 @@ async fn batch(rest: &Rest, head: &Parts, message: &Bytes) -> Result<Response, P
     let mut answer = BatchAnswer::new(count, &[0; PREFIX_BYTES], raw_size);
     for group in groups(&steps) {
         let operations: Vec<_> = group.iter().map(|step| step.operation.clone()).collect();
-        // Concatenated protobuf messages decode as one message, with their repeated fields appended.
+        // Encode each result as its own `BatchReply`. Protobuf decodes the concatenation as one `BatchReply` that holds
+        // all the answers.
         let encode = |index: usize, result| {
             let reply = reply_to(&group[index], result, &client, rest, head).unwrap_or_else(failure);
             BatchReply { answers: vec![Answer { answer: Some(reply) }] }.encode_to_vec()

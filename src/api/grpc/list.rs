@@ -62,8 +62,8 @@ pub(super) async fn list(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Resu
     Ok(framing::response(Body::new(StreamBody::new(frames))))
 }
 
-/// Decodes a request to list keys. Returns the keyspace name and the parameters for the first page. Neither is larger
-/// than a key can be, so the listing does not keep a large `message` in memory.
+/// Decodes a request to list keys. Returns the keyspace name and the parameters for the first page. Neither can be
+/// larger than a key, so a long-running listing does not keep a large `message` in memory.
 fn decode(message: Bytes) -> Result<(String, KeysWanted), Problem> {
     let KeysRequest { keyspace, prefix, cursor } = framing::decode(&message)?;
     if KEY_BYTES_MAX < prefix.len() {

@@ -66,7 +66,8 @@ impl Services {
         Services(TowerToHyperService::new(router))
     }
 
-    /// Serves a gRPC call. `admitted` is an error if the memory budget has no space for the call.
+    /// Serves a gRPC call. `admitted` is the result of admission control: an error if the memory budget has no space
+    /// for the call.
     pub(super) async fn serve(
         &self,
         rest: &Arc<Rest>,
@@ -88,8 +89,8 @@ impl Services {
             Err(problem) => Err(problem),
         };
         let answer = answer.unwrap_or_else(|problem| Status::from(problem).into_http());
-        // Count the call in the metrics. An error without messages has its status in the headers. Successful probes are
-        // not counted.
+        // Count the call in the metrics. A call that fails before sending any message has its gRPC status in the
+        // headers. Successful calls are counted only for the key-value service, and so not for health probes.
         let code = answer.headers().get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
         if let Some(code) = code.or(head.uri.path().starts_with(KEYS).then_some(Code::Ok)) {
             rest.totals.count(status::as_http(code));
@@ -112,7 +113,8 @@ impl Services {
                 }
             }
             REFLECTION | REFLECTION_ALPHA => {
-                // Reserves memory for the queued requests, and for responses as large as the descriptors.
+                // Reserve memory for the queued reflection requests, and for responses that hold the whole protobuf
+                // schema.
                 let bytes = GRPC_REFLECTION_BYTES_MAX + 3 * (GRPC_STREAM_BYTES + DESCRIPTION.len());
                 self.open_stream(rest, head, reflection::questions(rest, body), bytes).await
             }
@@ -127,7 +129,8 @@ impl Services {
     /// memory budget stay reserved until it ends.
     async fn open_stream(&self, rest: &Rest, head: &Parts, body: Body, bytes: usize) -> Result<Response, Problem> {
         let mut space = rest.budget.reservation();
-        // Use only the shared pool. A long-lived stream might never give the fallback reserve back.
+        // Use only the shared memory pool. The fallback pool serves one request at a time, and a long-lived stream
+        // could occupy it forever.
         space.add_shared(bytes).await?;
         let answer = self.call(head, body).await;
         Ok(answer.map(|body| counted(body, space.hold_for_client(head, bytes))))

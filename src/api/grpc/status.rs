@@ -20,7 +20,8 @@ impl Problem {
     pub(super) fn code(&self) -> Code {
         match self.status {
             _ if self.changed == Changed::Perhaps => Code::DeadlineExceeded,
-            // The connection was lost during a read, before its deadline, so report a code that clients can retry.
+            // A read lost its connection before its deadline. Report `Unavailable`, which tells clients that they can
+            // retry.
             _ if self.kind == "connection_lost" => Code::Unavailable,
             StatusCode::BAD_REQUEST if self.kind == "other_policy" => Code::FailedPrecondition,
             StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Code::InvalidArgument,

@@ -84,9 +84,9 @@ impl Step {
 
 /// Returns the keyspace name from a gRPC message, or `default` if the name is empty.
 ///
-/// A name longer than a quarter of `API_OPERATION_BYTES` fails the whole call, because it would not fit into the memory
-/// reserved for one operation. A shorter name is accepted here even if it is too long for a keyspace. It later fails
-/// only the operation that uses it.
+/// Fails the whole call if the name exceeds a quarter of `API_OPERATION_BYTES`, because it would not fit into the
+/// memory reserved for one operation. Other invalid names pass this check, and later fail only the operation that uses
+/// them.
 pub(super) fn keyspace_of(name: String) -> Result<String, Problem> {
     match name.len() {
         0 => Ok("default".to_owned()),

@@ -79,7 +79,7 @@ impl Parameters {
                 }
                 _ => return Err(wrong("unknown parameter")),
             }
-            // `seen` stays short, because it holds only known parameter names, each once.
+            // `seen` cannot grow large, because unknown and repeated parameter names are rejected above.
             seen.push(name);
         }
         Ok(parameters)

@@ -48,7 +48,8 @@ pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming
     }
     let parameters = Parameters::parse(head.uri.query())?;
     check_content(&head.headers)?;
-    // Keep the body's memory permit after the body is dropped, because it also covers the parsed keys and values.
+    // Hold the body's memory reservation until the request ends. After the body is dropped, the reservation accounts
+    // for the keys and values parsed from it.
     let Received { bytes, counted: _counted } = body.read(rest, head, REST_BATCH_BYTES_MAX).await?;
     let (mut space, until) = (rest.budget.reservation(), Instant::now() + parameters.timeout);
     let most = REST_BATCH_OPERATIONS_MAX.min(bytes.len() / SHORTEST_OPERATION.len());

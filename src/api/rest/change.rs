@@ -111,7 +111,8 @@ async fn change_if(
     match client.change(key, condition, action, options).await {
         Ok(changed) if changed.is_made => Ok(Ok(changed)),
         Ok(changed) => Ok(Err(changed.context)),
-        // The tag is invalid or belongs to another key, so it cannot match.
+        // The ETag in `If-Match` is invalid or belongs to another key. It cannot match, so report a failed
+        // precondition.
         Err(Error::Refused { refusal: Refusal::BadContext, .. }) if is_tagged => {
             let detail = "If-Match does not match any version of this key; get it and retry with its ETag";
             Err(Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail))

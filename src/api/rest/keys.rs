@@ -137,7 +137,7 @@ async fn get(
     };
     let Execution { client, space, .. } = execution;
     let mut about = headers_of(&client, &found.context, &found.receipt);
-    // Caches must revalidate.
+    // HTTP caches must check with the server before they reuse this response.
     about.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     about.insert(header::VARY, HeaderValue::from_static("accept"));
     if !found.is_found() {
@@ -193,8 +193,8 @@ pub(super) fn json_size(values: &[Bytes]) -> usize {
     values.iter().map(|value| WRAPPING + size(value)).sum()
 }
 
-/// Returns the size in bytes that a key's values take in a response. A single value is sent raw, and several (siblings)
-/// are sent as JSON.
+/// Returns the size in bytes of a key's values in a response. A single value is sent raw. Several concurrent values
+/// (siblings) are sent as JSON.
 fn size_unless_siblings(values: &[Bytes]) -> usize {
     if values.len() == 1 { raw_size(values) } else { json_size(values) }
 }

@@ -1,4 +1,4 @@
-//! The keys of a keyspace: `GET /v1/kv/{keyspace}`.
+//! Lists the keys of a keyspace: `GET /v1/kv/{keyspace}`.
 
 use axum::http::header;
 use axum::http::request::Parts;

@@ -91,12 +91,11 @@ impl Tags {
         }
     }
 
-    /// Returns the entity tag in this header that shows that the client has already cached the response, if there is
-    /// one.
+    /// Checks whether the client already has the response cached, and returns the matching entity tag from this header.
     ///
-    /// A tag matches if it names the key version `state` and the same representation: JSON if `is_json` is set,
-    /// otherwise raw bytes. The quorum details in the cached JSON may differ. If the header is `*`, returns `own`, the
-    /// tag of the response.
+    /// A tag matches if it has the key version `state` and the same representation: JSON if `is_json` is set, otherwise
+    /// raw bytes. The quorum details in the cached JSON may differ. If the header is `*`, returns `own`, the tag of the
+    /// response.
     pub(super) fn find(&self, state: &str, is_json: bool, own: &str) -> Option<String> {
         match self {
             Tags::Any => Some(own.to_owned()),
@@ -126,7 +125,8 @@ impl Conditions {
         self.allow_read(found) && !self.matches_none.as_ref().is_some_and(|tags| tags.name_state(found, false))
     }
 
-    /// True if `If-Match` allows a read. For a read, `If-None-Match` only decides whether the body is sent.
+    /// True if the `If-Match` header allows a read. `If-None-Match` is ignored here, because for a read it only decides
+    /// whether the body is sent.
     pub(super) fn allow_read(&self, found: &Get) -> bool {
         self.matches.as_ref().is_none_or(|tags| tags.name_state(found, true))
     }

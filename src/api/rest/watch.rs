@@ -64,7 +64,8 @@ pub(super) async fn await_change(
 ) -> Result<(), Problem> {
     let known = Tags::read(&head.headers, &header::IF_NONE_MATCH)?;
     let mut subscription = Subscription::begin(rest, head, keyspace, Followed::Keys(vec![key.to_vec().into()])).await?;
-    // The requests of a poll stay at the replicas after its end. They wait long only once the poll itself must wait.
+    // Start with the shortest wait at the replicas, in case the key has already changed. Watch requests stay open there
+    // until their wait ends, even after this long poll returns. The wait is raised below if the key is unchanged.
     subscription.set_wait(Duration::ZERO);
     let changed = async {
         loop {

@@ -1,18 +1,19 @@
-//! Size-tiered compaction by token range: selects the runs (sorted files) and ranges to merge next. The choice depends
-//! only on the runs' names and sizes, and needs no I/O.
+//! Size-tiered compaction by token range: selects the runs (SSTables) and ranges to merge next. The choice depends only
+//! on the runs' names and sizes, and needs no I/O.
 //!
-//! Each run holds the data of a range of checkpoints. Within a token range, runs whose checkpoint ranges overlap form
-//! one *layer*. A merge takes layers that are adjacent in age, and covers the whole token range of its newest input. If
-//! it took only a part of that run, the other parts would be merged at different times, which would multiply the number
-//! of files.
+//! Each run holds the data of consecutive checkpoints (memtable flushes). Within a token range, runs whose checkpoint
+//! ranges overlap form one *layer*. A merge takes layers that are adjacent in age.
+//!
+//! A merge always covers the whole token range of its newest input run. Otherwise that run would be merged in several
+//! parts at different times, which would multiply the number of files.
 
 use super::name::{Area, Tokens};
 use super::usage::Weight;
 use crate::limits::RunLimits;
 use std::collections::BTreeSet;
 
-/// The maximum number of a merge's input runs that can cover the same token. It limits memory, because each of them
-/// needs two read buffers.
+/// The maximum number of input runs (SSTables) that a merge reads at the same time, that is, for any one token. This
+/// bounds memory, because each run being read needs two buffers.
 const INPUTS_MAX: usize = 64;
 /// The minimum number of bytes that rewriting a run must free to be worthwhile on a full disk.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
@@ -20,16 +21,18 @@ const GAIN_MIN_BYTES: u64 = 64 << 10;
 /// freed. At this limit, compaction rewrites a gigabyte to free four megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
 
-/// A token range in which a run (sorted file) is live, that is, has not been replaced by a merge.
+/// A token range of a run (SSTable) that is still live: compaction has not replaced this part of the file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
-    /// The range of checkpoints whose data the run holds, and the token range in which no merge has replaced the run.
+    /// The age and token range of this live part of a run (SSTable). The age is the range of checkpoints (memtable
+    /// flushes) whose data the run holds.
     pub(super) area: Area,
-    /// The index that identifies the run (sorted file). The `weigh` callback takes it to look up the run's size.
+    /// The index of the run (SSTable) in the caller's list of runs. It is passed to the `weigh` callback to get the
+    /// run's size.
     pub(super) run: usize,
-    /// True if a merge has already replaced other token ranges of the run.
+    /// True if the run (SSTable) is partly compacted: a merge has already replaced some of its other token ranges.
     pub(super) is_remainder: bool,
-    /// True if the run's filter is not loaded for lack of memory.
+    /// True if the Bloom filter of the run (SSTable) is not loaded, for lack of memory.
     pub(super) lacks_filter: bool,
     /// True if the run's file is unencrypted although new files are encrypted.
     pub(super) awaits_encryption: bool,
@@ -38,15 +41,16 @@ pub(super) struct Segment {
 /// The reason why a merge is due. Variants are ordered most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Reason {
-    /// The input runs hold no live data in the merged range.
+    /// The runs (SSTables) to be merged contain only garbage in this token range.
     Spent,
-    /// The merged token range has many runs of similar size, or a lot of superseded or expired data.
+    /// The token range has accumulated many runs (SSTables) of similar size, or a lot of overwritten or expired data.
     Tier,
-    /// The merged token range has too many runs, though not of similar size.
+    /// Too many runs (SSTables) overlap in the token range, although their sizes differ too much for a size-tiered
+    /// merge.
     Crowded,
     /// The disk is full, and the merge frees space.
     FullDisk,
-    /// Some runs have no filter in memory, which costs every get an extra read.
+    /// The Bloom filters of some runs (SSTables) do not fit in memory, which costs every get an extra disk read.
     Memory,
     Encryption,
 }
@@ -65,8 +69,9 @@ struct Layer {
     weight: Weight,
     /// The maximum number of runs in this layer (group of runs of the same age) that cover any one token.
     depth: usize,
-    /// The only run of this layer (group of runs of the same age), if that run is live in exactly the token range being
-    /// examined. `None` for any other layer, which then cannot be the newest input of a merge.
+    /// Set if this layer consists of a single run (SSTable) whose live token range is exactly the range under
+    /// consideration. A layer is a group of runs of the same age. Only a layer with this field set can be the newest
+    /// input of a merge.
     own: Option<Segment>,
 }
 
@@ -116,7 +121,8 @@ pub(super) fn due_merges(
 /// Returns the cost of a merge. Among merges that are due for the same reason, the one with the lowest cost runs first.
 fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     match reason {
-        // Merge the lowest tier first, because checkpoints constantly add runs to it.
+        // Prefer the merge that spans the fewest checkpoints (memtable flushes). That is the lowest tier, to which
+        // checkpoints constantly add files.
         Reason::Spent | Reason::Tier => (area.last - area.first).into(),
         Reason::Crowded | Reason::Encryption => weight.live,
         // The cost is the number of bytes written per kilobyte freed.
@@ -125,15 +131,16 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     }
 }
 
-/// Groups the runs that overlap `tokens` into layers, oldest first. Each run holds the data of a range of checkpoints,
-/// and runs whose checkpoint ranges overlap form one layer.
+/// Groups the runs (SSTables) that overlap `tokens` by age, and returns the groups (*layers*) oldest first. Each run
+/// holds the data of consecutive checkpoints (memtable flushes). Runs whose checkpoint ranges overlap form one layer.
 fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
     let mut within: Vec<&Segment> =
         segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
     within.sort_unstable_by_key(|segment| (segment.area.first, segment.area.last, segment.run));
     within.dedup_by_key(|segment| segment.run);
-    // `chains` computes the depth of the current layer: for each run, its last position and the length of the longest
-    // chain of runs with disjoint positions that ends with it.
+    // `chains` is used to compute the current layer's depth: the most runs that can hold the same key. Such runs form a
+    // chain with disjoint checkpoint ranges. Each element holds a run's last checkpoint number, and the length of the
+    // longest chain that ends with that run.
     let (mut layers, mut chains): (Vec<Layer>, Vec<(u32, usize)>) = Default::default();
     for segment in within {
         let (Area { first, last, .. }, weight) = (segment.area, weigh(segment.run, tokens));
@@ -153,13 +160,14 @@ fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens)
     layers
 }
 
-/// Selects the inputs of a size-tiered merge from `stack`, a list of layers (groups of runs of the same age). Takes as
-/// many of the newest layers as possible under two conditions: together they have enough runs, and no layer is much
+/// Selects the inputs of a size-tiered merge. `stack` lists layers, which are groups of runs (SSTables) of the same
+/// age. Takes as many of the newest layers as possible. Together they must have enough runs, and none may be much
 /// larger than the others.
 ///
 /// With this rule, a record is rewritten once each time its run grows ninefold.
 fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
-    // Tolerate less even input sizes for a merge that has already begun, so that it continues.
+    // Allow the input sizes to differ more if the merge is already partly done, so that it is selected again and
+    // finishes.
     let growth = (limits.runs_merged * if is_remainder { 2 } else { 3 }).div_ceil(4).max(2) as u64;
     let (mut depth, mut total, mut largest, mut window) = (0, 0, 0, None);
     for (bottom, layer) in stack.iter().enumerate().rev() {
@@ -175,11 +183,13 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     window
 }
 
-/// Selects the inputs of a merge that reclaims garbage. `stack` lists the layers (groups of runs of the same age),
-/// oldest first. The candidates are the newest layers that are each at least 25 % garbage.
+/// Selects the inputs of a merge that reclaims garbage. `stack` lists layers, oldest first; a layer is a group of runs
+/// (SSTables) of the same age. The candidates are the newest layers that are each at least 25 % garbage.
 ///
-/// Returns the candidates in three cases: one of them is at least half garbage; about a third of the whole stack is
-/// garbage; or there are several and all are empty.
+/// Returns the candidates if any of these holds:
+/// - One candidate is at least half garbage.
+/// - About a third of the whole stack is garbage.
+/// - There are several candidates, and all are empty.
 fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;

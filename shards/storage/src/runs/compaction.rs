@@ -21,11 +21,11 @@ use std::io;
 /// The outcome of a step of compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Compacted {
-    /// One output run was written. More compaction may be due.
+    /// Compaction wrote one output file. More work may be due.
     Piece,
     Idle,
-    /// No merge can run now. Some replaced runs are still being read, and their disk space can be freed once those
-    /// readers finish.
+    /// Compaction is waiting for readers. They still use files that compaction has replaced, so that disk space cannot
+    /// be freed yet.
     AwaitsReaders,
     /// A merge is due, but there is not enough disk space for it.
     NoRoom,
@@ -36,8 +36,8 @@ impl<D: RunDisk> StoreState<D> {
         self.release();
         self.fit_indexes(true)?;
         let outcome = self.merge_next(&self.run_set());
-        // Record the merge's new output file before punching holes in its inputs, so that a later loss of that file is
-        // detected.
+        // Save the list of runs, including the merge's new output file, before freeing space in the input files.
+        // Otherwise a later loss of the output file could go undetected.
         self.write_replaced();
         let is_released = self.release();
         Ok(match outcome? {
@@ -65,8 +65,8 @@ impl<D: RunDisk> StoreState<D> {
                 }
                 Fit::Piece(_) | Fit::None => {}
             }
-            // On a full disk, keep looking for a merge that fits as a whole, because merging in small pieces creates
-            // many files.
+            // On a full disk, keep looking for a merge whose whole output fits. Writing the output in small pieces
+            // would create many files.
             if whole.is_some() || cut.is_some() && !is_full {
                 break;
             }

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 /// How long compaction works between two pauses.
 const WORK_INTERVAL: Duration = Duration::from_millis(2);
-/// The smallest merge output, in bytes, that counts when the speed of compaction is measured.
+/// The minimum output size, in bytes, for a merge to be included in the estimate of compaction throughput.
 const MEASURED_BYTES_MIN: u64 = 8 << 20;
 
 #[derive(Debug)]

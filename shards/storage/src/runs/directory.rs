@@ -15,8 +15,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Lists the live runs, each with the token ranges in which it is live. Runs that share a token are ordered oldest
-/// first.
+/// Lists the live runs (SSTables) on `disk`, each with the token ranges in which compaction has not replaced it.
+/// Overlapping runs are ordered oldest first.
 pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
     Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
 }
@@ -37,13 +37,13 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
                 continue;
             }
             match Run::open(disk, &name.to_string(), *name) {
-                // Skip a run whose file is gone: a merge has replaced it since the listing.
+                // Skip a file that has disappeared: compaction replaced it after the directory was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 run => open.entry(name.number).or_insert(Arc::new(run?)).keep_whole(),
             }
         }
-        // List the runs again after locking the open ones, so that the list includes every merge output that has caused
-        // a hole to be punched in its inputs.
+        // List the files again after locking the open ones. Before the locks were taken, compaction may have moved data
+        // to a new file and punched holes in an old one. The new listing includes every such new file.
         let before = core::mem::replace(&mut names, standing(disk)?);
         if before == names && names.iter().all(|(name, _)| open.contains_key(&name.number)) {
             return Ok(names
@@ -54,11 +54,11 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     }
 }
 
-/// Opens the runs (sorted files) in the directory, without their indexes, and also returns the highest run number in
-/// use. Removes replaced and unfinished files, and quarantines runs that cannot be opened.
+/// Opens the runs (SSTables) in the directory without loading their indexes. Also returns the highest run sequence
+/// number in use. Removes replaced and unfinished files, and quarantines runs that cannot be opened.
 ///
-/// `known` lists the runs that existed earlier. This list reveals the loss of a merge's output file, which would
-/// otherwise go unnoticed as long as all inputs of that merge still exist.
+/// `known` lists the runs that existed earlier, and is used to detect a lost compaction output. Without it, that loss
+/// would go unnoticed as long as all inputs of the compaction still exist.
 pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunName>) -> io::Result<(RunSet<D>, u32)> {
     let files = run_ready(disk.list(""))?;
     let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();

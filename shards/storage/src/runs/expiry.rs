@@ -33,7 +33,8 @@ impl Expiry {
         Expiry(buckets)
     }
 
-    /// Returns a lower bound for the number of objects and bytes whose purge time is at or before `horizon`.
+    /// Returns the number and size of the expired or deleted objects that can be purged by the time `horizon`. Both are
+    /// lower bounds.
     pub(super) fn due(&self, horizon: u64) -> Bucket {
         self.0.iter().take_while(|bucket| bucket.at <= horizon).last().copied().unwrap_or_default()
     }

@@ -18,8 +18,8 @@ pub(super) const FENCE_BYTES: usize = size_of::<Fence>();
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Fence {
-    /// The search key of this sparse index entry: a 32-bit prefix of a token, relative to the run's token range.
-    /// Records before `offset` have a lower prefix. Records from `offset` on have this prefix or a higher one.
+    /// The search key of this sparse index entry: a token shortened to 32 bits, relative to the file's token range.
+    /// Records before `offset` have a lower search key. Records from `offset` on have this search key or a higher one.
     pub(super) key: u32,
     pub(super) offset: u32,
 }
@@ -31,14 +31,15 @@ pub(crate) struct Fences {
     pub(super) tokens: Tokens,
     /// The file offset just after the run's last record.
     pub(super) end: u64,
-    /// The index entries, sorted by key; the first has key 0. Empty if the run is empty.
+    /// The entries of the sparse index, sorted by their 32-bit search key, which is 0 for the first entry. Empty if the
+    /// indexed file has no records.
     pub(super) fences: Arc<[Fence]>,
-    /// The number of times the index was halved, by dropping every second fence, to save memory.
+    /// How many times this sparse index has been halved to save memory. Each halving drops every second entry.
     pub(super) thinning: u8,
 }
 
-/// Converts `token` to a 32-bit key of the sparse index. The key is the token's distance from the start of the range
-/// `tokens`, reduced to its top 32 significant bits.
+/// Shortens `token` to the 32-bit search key that the sparse index uses. Takes the token's offset within the range
+/// `tokens`, and drops low bits until any offset in that range fits into 32 bits.
 fn key_of(tokens: Tokens, token: u128) -> u32 {
     let shift = (u128::BITS - (tokens.to - tokens.from).leading_zeros()).saturating_sub(u32::BITS);
     ((token - tokens.from) >> shift) as u32
@@ -97,7 +98,8 @@ impl Fences {
 pub(super) struct FenceBuilder {
     tokens: Tokens,
     fences: Vec<Fence>,
-    /// The sparse index key and the end offset of the previous record, or `None` if that record is unknown.
+    /// The previous record's 32-bit search key, and the file offset at which that record ends. `None` if the record is
+    /// unknown.
     previous: Option<(u32, u64)>,
 }
 
@@ -122,7 +124,7 @@ impl FenceBuilder {
         self.previous = Some((key, spot.offset + u64::from(spot.bytes)));
     }
 
-    /// Tells the builder that some records of the run are not passed to it, because their keys are unknown. The
+    /// Tells the builder that the caller is skipping some records of the file, because their keys are unknown. The
     /// previous sparse index entry then covers those records too.
     pub(super) fn skip(&mut self) {
         self.last();
@@ -136,7 +138,7 @@ impl FenceBuilder {
         self.fences[self.fences.len() - 1]
     }
 
-    /// Completes the sparse index. `summary_at` is the file offset of the run's summary.
+    /// Completes the sparse index. `summary_at` is the file offset of the full key index, which follows the records.
     pub(super) fn finish(self, summary_at: u64) -> Fences {
         let end = self.previous.map_or(summary_at, |(_, end)| end);
         Fences { tokens: self.tokens, end, fences: self.fences.into(), thinning: 0 }

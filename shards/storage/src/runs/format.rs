@@ -20,20 +20,23 @@ use xxhash_rust::xxh3::Xxh3;
 const MAGIC: [u8; 8] = *b"RONDORUN";
 const VERSION: u16 = 1;
 pub(super) const FOOTER_BYTES: usize = 80;
-/// The size of one row of a run's directory, in bytes.
+/// The encoded size, in bytes, of one row in the block directory of a run (SSTable). Each row locates one block of
+/// keys.
 const STRETCH_BYTES: usize = 40;
 
-/// The footer of a run file: its metadata and the offsets of its sections.
+/// The footer of a run file (SSTable), with the file's metadata and the offsets of its sections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footer {
-    /// The store's last LSN just before this run was added to the store. The field `upto` holds the store's last LSN
-    /// just after that.
+    /// The store's last LSN just before this run (SSTable) was added. `upto` is the store's last LSN just after the run
+    /// was added.
     pub(crate) since: Lsn,
     pub(crate) upto: Lsn,
-    /// The file offset of the run's summary (key index). `directory_at` is the offset of its block directory.
+    /// The file offset of the key index of this run (SSTable). `directory_at` is the offset of the directory that
+    /// locates the blocks of that index.
     pub(super) summary_at: u64,
     pub(super) directory_at: u64,
-    /// The number of rows in the run's block directory. `directory_crc` is the directory's checksum.
+    /// The number of key blocks in this run (SSTable), each with one row in the block directory. `directory_crc` is the
+    /// checksum of that directory.
     pub(super) stretches: u32,
     pub(super) directory_crc: u32,
     pub(crate) purgeable: Purgeable,
@@ -98,15 +101,16 @@ impl Footer {
     }
 }
 
-/// A row of a run's directory, which locates one *stretch*: a block of consecutive keys. All keys with the same token
-/// are in one stretch.
+/// Locates one *stretch*, a block of consecutive keys in a run (SSTable). It is stored as one row of the run's block
+/// directory. Keys with the same token are never split across blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stretch {
     pub(crate) token: u128,
-    /// The size and checksum of the summary entries of this stretch (block of consecutive keys).
+    /// The size in bytes of the key index entries for this block of keys. `summary_crc` is their checksum.
     pub(super) summary_bytes: u32,
     pub(super) summary_crc: u32,
-    /// The file offsets of the records and of the summary entries of this stretch (block of consecutive keys).
+    /// The file offset of the first record in this block of keys. `summary_at` is the offset of the block's key index
+    /// entries.
     pub(super) records_at: u64,
     pub(super) summary_at: u64,
 }
@@ -146,21 +150,21 @@ pub(super) fn encode_directory(stretches: &[Stretch]) -> Vec<u8> {
     stretches.iter().flat_map(Stretch::encode).collect()
 }
 
-/// Decodes the directory of a run; `None` if its length or checksum does not match `footer`.
+/// Decodes the block directory of a run (SSTable). Returns `None` if its length or checksum does not match `footer`.
 pub(super) fn decode_directory(footer: &Footer, bytes: &[u8]) -> Option<Vec<Stretch>> {
     let is_it = bytes.len() == footer.directory_bytes() && rondo_checksum::crc32c(bytes) == footer.directory_crc;
     is_it.then(|| bytes.chunks(STRETCH_BYTES).map(Stretch::decode).collect())
 }
 
-/// Appends the entry of `key` to `summary`, the encoded key index of a run.
+/// Encodes `key` and its index entry, and appends both to `summary`, the key index of a run (SSTable).
 pub(super) fn write_entry(summary: &mut Vec<u8>, key: &[u8], entry: &Entry) {
     summary.extend_from_slice(&(key.len() as u16).to_le_bytes());
     summary.extend_from_slice(key);
     entry.append_to(summary);
 }
 
-/// Decodes the first entry of a summary. Returns its key, the entry and the offset of the next one; `None` at the end
-/// of the summary.
+/// Decodes the first entry in `summary`, an encoded key index. Returns the key, the entry and the offset of the next
+/// entry. Returns `None` at the end of the index.
 pub(super) fn read_entry(summary: &[u8]) -> Option<(&[u8], Entry, usize)> {
     let key_end = 2 + usize::from(u16_at(summary.get(..2)?, 0));
     let (entry, bytes) = Entry::decode(summary.get(key_end..)?)?;

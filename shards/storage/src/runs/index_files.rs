@@ -12,8 +12,8 @@ use crate::filter::{FilterBuilder, RunFilter};
 use crate::planted::{StorageBug, is_planted};
 use rkyv::util::AlignedVec;
 
-/// The name prefix of Bloom filter files. A filter file is named after its run, with this prefix in place of `run-`;
-/// outline files are named the same way.
+/// The name prefix of Bloom filter files. Each is named after its run (SSTable), with this prefix in place of `run-`.
+/// Sparse index files use the prefix `OUTLINE` in the same way.
 const FILTER: &str = "filter-";
 const OUTLINE: &str = "outline-";
 
@@ -74,7 +74,7 @@ pub(super) fn write_outline<D: RunDisk>(disk: &D, run: &Run<D>, outline: &Outlin
     write(disk, OUTLINE, run, &outline.encode());
 }
 
-/// Writes an index file. If this fails, the next start rebuilds the file.
+/// Writes the Bloom filter file or the sparse index file of `run`. If this fails, the next startup rebuilds the file.
 fn write<D: RunDisk>(disk: &D, prefix: &str, run: &Run<D>, bytes: &[u8]) {
     let name = name_of(prefix, &run.name);
     if !run.stretches().is_empty()

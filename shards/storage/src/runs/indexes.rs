@@ -17,8 +17,8 @@ use crate::sorted_store::token_at;
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
-    /// Plans which Bloom filters and sparse indexes each run keeps in memory, within `bytes_max` bytes. The runs' block
-    /// directories always stay in memory.
+    /// Decides which Bloom filters and sparse indexes of the runs (SSTables) to keep in memory, within `bytes_max`
+    /// bytes. Block directories always stay in memory, and count against that limit.
     fn residency(&self, bytes_max: usize) -> Vec<Residency> {
         let need = |part: &Part<D>| {
             let (filter, fences) = part.run.index_bytes();
@@ -65,8 +65,8 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Loads a run's Bloom filter and sparse index, as far as `wanted` asks for them. Also returns a flag that is true
-    /// if an index had to be rebuilt from the run's keys.
+    /// Loads the Bloom filter and the sparse index of a run (SSTable), or only the parts that `wanted` selects. The
+    /// returned flag is true if either had to be rebuilt from the run's keys.
     fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
         let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
         let mut filter = match wanted.has_filter {
@@ -103,9 +103,9 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Builds a run's Bloom filter and outline (sparse index and purge times) from the run's key index. The filter and
-    /// the outline cover all keys in the run, even keys of other shards. This is because several shards can share the
-    /// same files through hard links after a change of the shard count.
+    /// Builds the Bloom filter and the outline (sparse index and purge times) of a run from its key index. Both also
+    /// cover keys that belong to other shards. The reason is that shards share these files through hard links after the
+    /// shard count changes.
     fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
         let run = &*part.run;
         let mut filter = FilterBuilder::default();
@@ -134,7 +134,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-/// The narrowest known range that contains all records of a run.
+/// Returns the narrowest token range that is known to contain all records of this run (SSTable).
 fn token_span<D: RunDisk>(part: &Part<D>) -> Tokens {
     let run: &Run<D> = &part.run;
     let (Some(first), Some(last)) = (run.stretches().first(), run.stretches().len().checked_sub(1)) else {

@@ -15,8 +15,8 @@ use std::io;
 
 pub(super) struct Lookup<'a, D: RunDisk> {
     run_set: &'a RunSet<D>,
-    /// The read positions in the runs searched so far. A run's cursor is dropped once the lookups have moved past its
-    /// token range.
+    /// One read cursor for each run (SSTable) searched so far. Keys are looked up in ascending order, so a cursor is
+    /// dropped once they are past its run's token range.
     cursors: Vec<Cursor>,
 }
 
@@ -54,8 +54,8 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
         Lookup { run_set, cursors: Vec::new() }
     }
 
-    /// Finds the newest entry of `key`, and returns it with the run that holds it. Searches only the runs whose token
-    /// range and age `is_wanted` accepts.
+    /// Finds the newest index entry of `key`, and returns it with the run (SSTable) that holds it. Skips a run if
+    /// `is_wanted` returns false for its token range and age.
     pub(super) fn find(
         &mut self,
         key: &[u8],

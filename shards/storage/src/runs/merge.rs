@@ -1,4 +1,5 @@
-//! Writes one output run (*piece*) of a merge: the live records of the input runs in ring order, up to a split token.
+//! Writes one output file (*piece*) of a compaction. It holds the live records of the input files in token order, up to
+//! the token at which the output is split.
 
 use super::RunDisk;
 use super::choice::{Merge, Reason};
@@ -14,22 +15,21 @@ use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::io;
 
-/// Temporary name of the run that a merge writes.
+/// The temporary name of a compaction's output file while it is being written.
 const NEW_MERGE: &str = "new-merge";
 
-/// The token range of the output run that a merge is writing, and the state for choosing where that range ends. Ends
-/// that are aligned to a power of two, such as the borders of virtual nodes, are preferred, so that later merges split
-/// at the same tokens.
+/// Chooses the token at which a compaction ends its current output file. It prefers boundaries aligned to a power of
+/// two, such as those between virtual nodes. Later compactions then split at the same tokens.
 struct Cut {
     tokens: Tokens,
-    /// True once the token at which the output run ends has been chosen. A token aligned to a power of two is chosen
-    /// when the run is half full.
+    /// True once the last token of the output file has been chosen. The choice is made when the file is half full, and
+    /// is aligned to a power of two.
     is_planned: bool,
 }
 
 impl Cut {
-    /// True if the output run must end before `token`. `last` is the last token written to the run so far, and `fill`
-    /// is how full the run would be with the next record, where 1 means full.
+    /// True if compaction must end its current output file before `token`. `last` is the last token written to the
+    /// file. `fill` is how full the file would be with the next record, where 1 means full.
     fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
         if 1.0 < fill && token <= self.tokens.to {
@@ -52,8 +52,8 @@ impl<D: RunDisk> StoreState<D> {
         horizon: u64,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
-        // Drop the records that newer runs supersede only if enough of the data is dead or the disk is full, because
-        // looking up each key is expensive. Otherwise leave them to the next merge.
+        // Records overwritten in newer runs (SSTables) can only be found by an expensive lookup of each key. Drop them
+        // only if enough of the data is garbage or the disk is full. Otherwise leave them to the next merge.
         let drops_replaced = weight.total() <= 8 * weight.dead || reason == Reason::FullDisk;
         let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), MERGE_AHEAD_BYTES);
         let mut lookup = Lookup::new(run_set);
@@ -75,21 +75,22 @@ impl<D: RunDisk> StoreState<D> {
                 } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
                     && !is_planted(StorageBug::PurgeUncoversOlder)
                 {
-                    // Keep a removal marker while an older run still has the key, or the old value would reappear.
+                    // Keep a tombstone while an older run (SSTable) still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.to);
             self.check_recorded(&merged.gaps)?;
-            // Planted bug (`CutLeavesGap`): the output run claims all tokens of the merge, even those beyond its last
-            // record.
+            // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
+            // even the part beyond its last record.
             let area =
                 Area { tokens: if is_planted(StorageBug::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
             let (since, upto) = records_of(run_set, area);
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
             let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;
             if piece.is_some() {
-                // Forget the recorded losses in this area: a later loss there is a new one.
+                // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
+                // Any later damage there must be reported as a new loss.
                 lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
             }
             if let Some(piece) = piece.filter(|_| !drops_replaced) {
@@ -117,8 +118,9 @@ pub(super) fn copy_record<D: RunDisk>(
     }
 }
 
-/// Returns the LSN range (`since`, `upto`) for the footer of a run that replaces the runs in `area`. `since` is the
-/// store's last LSN before those runs were added, and `upto` is its last LSN afterwards.
+/// Returns the LSN range (`since`, `upto`) of a new run (SSTable) that replaces the runs in `area`. The range is stored
+/// in the new run's footer. `since` is the store's last LSN before the replaced runs were added, and `upto` is its last
+/// LSN afterwards.
 pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();

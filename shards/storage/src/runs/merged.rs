@@ -1,4 +1,4 @@
-//! K-way merge of the summaries (key indexes) of several runs. Returns the newest entry of each key, in ring order.
+//! K-way merge over the key indexes of several runs (SSTables). Yields the newest entry of each key, in token order.
 
 use super::RunDisk;
 use super::format::{entries, read_entry};
@@ -46,7 +46,8 @@ pub(crate) struct Newest {
 /// The two read-ahead buffers of one run (sorted file): one for its key index, and one for its records.
 type RunBuffers = (ReadAhead, ReadAhead);
 
-/// The read-ahead buffers of a merge, keyed by run number. The next page of a scan reuses them.
+/// The read-ahead buffers of a k-way merge, keyed by the sequence number of each input run (SSTable). A paged scan
+/// reuses them for its next page.
 #[derive(Debug, Default)]
 pub(super) struct Buffers(BTreeMap<u32, RunBuffers>);
 
@@ -56,15 +57,15 @@ impl Buffers {
     }
 }
 
-/// How far a merge reads ahead in each run, in bytes. Read-ahead stops at the end of the token range currently being
-/// read.
+/// The read-ahead sizes for each input file of a merge, in bytes. Read-ahead never goes past the end of the token range
+/// being read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ahead {
     pub(super) bytes_max: usize,
     /// The size in bytes of the first read of a run's summary (key index). Each further sequential read doubles in
     /// size.
     pub(super) first_summary_bytes: usize,
-    /// The size of the first read of a run's records.
+    /// The size in bytes of the first read from the records section of each input file.
     pub(super) first_record_bytes: usize,
 }
 
@@ -73,8 +74,7 @@ struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
     /// The token ranges still to read, in reverse order.
     ranges: Vec<Tokens>,
-    /// The indexes of the blocks of the run's summary (key index) that still have to be loaded for the next token
-    /// range.
+    /// The blocks of this file's key index that remain to be loaded for the token range being read, as block numbers.
     stretches: Range<usize>,
     summary: Bytes,
     at: usize,
@@ -87,15 +87,16 @@ type Head = (Reverse<(u128, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
-    /// The readers of the input runs that have not started yet, as pairs of first token and reader index, in descending
-    /// order. A reader starts only when the merge reaches its first token, so that only the runs that overlap the
-    /// current token use memory.
+    /// The input readers that have not started yet, as `(first token, reader index)` in descending order. A reader
+    /// starts only when the merge reaches its first token. Only the files that overlap the current token therefore use
+    /// memory.
     waiting: Vec<(u128, usize)>,
     heads: BinaryHeap<Head>,
-    /// The indexes of exhausted readers. Their buffers are freed after the caller has read the current record.
+    /// The indexes of the readers that have reached the end of their input. Their buffers are freed only after the
+    /// caller has read the current record.
     ended: Vec<usize>,
-    /// The token ranges that the merge had to skip, because both the key index and the records of a run are unreadable
-    /// there.
+    /// The token ranges that the merge had to skip as unreadable. In these ranges, both the key index and the records
+    /// of an input file are damaged.
     pub(crate) gaps: Vec<Wound>,
     /// The total size in bytes of the records that the merge skipped because their keys have newer records.
     pub(super) replaced_bytes: u64,
@@ -107,7 +108,8 @@ impl<D: RunDisk> Reader<D> {
         let (last, behind) = (self.stretches.end - 1, self.run.stretches().get(self.stretches.end));
         self.buffers.0.stop_at(behind.map(|behind| behind.summary_at));
         (self.summary, self.at) = (self.run.summary(stretch, &mut self.buffers.0)?, 0);
-        // Only the summary of the last stretch tells where the records of the range end.
+        // Stop read-ahead where the records of the token range end. The exact offset is known only once the range's
+        // last index block is loaded.
         self.buffers.1.stop_at(if stretch == last {
             let beyond = entries(&self.summary).find(|(key, _)| range.to < token_at(key));
             beyond.map(|(_, entry)| entry.spot.offset).or(behind.map(|behind| behind.records_at))
@@ -125,7 +127,7 @@ impl<D: RunDisk> Merged<D> {
         Merged::resume(sources, Ahead { bytes_max: ahead_bytes, ..Ahead::default() }, Buffers::default())
     }
 
-    /// Like `new`, but reuses the buffers of an earlier merge.
+    /// Creates a k-way merge like `new`, but reuses the read-ahead buffers of an earlier one.
     pub(super) fn resume(
         sources: impl IntoIterator<Item = Source<D>>,
         ahead: Ahead,
@@ -200,13 +202,14 @@ impl<D: RunDisk> Merged<D> {
         &self.readers[newest.source].run
     }
 
-    /// Reads the record of an entry: see [`Run::read`].
+    /// Reads the record that the index entry `newest` points to. See [`Run::read`].
     pub(crate) fn record(&mut self, newest: &Newest) -> io::Result<Record> {
         let reader = &mut self.readers[newest.source];
         reader.run.read(&newest.key, newest.entry.spot, &mut reader.buffers.1)
     }
 
-    /// Reads the record of an entry unless it is a removal: see [`Run::object`].
+    /// Reads the record that the index entry `newest` points to. Returns `None` if the key was removed. See
+    /// [`Run::object`].
     pub(crate) fn object(&mut self, newest: &Newest) -> io::Result<Option<Record>> {
         let reader = &mut self.readers[newest.source];
         reader.run.object(&newest.key, newest.entry.spot, &mut reader.buffers.1)

@@ -19,7 +19,7 @@ use core::fmt;
 
 /// The name prefix of files that are still being written.
 pub(super) const NEW: &str = "new-";
-/// Prefix of the names of runs.
+/// The file name prefix of runs (SSTables).
 pub(super) const PREFIX: &str = "run-";
 
 /// A range of tokens, both ends included.
@@ -54,19 +54,20 @@ impl Tokens {
     }
 }
 
-/// The extent of a run or merge in age and on the ring: a range of checkpoint numbers (*positions*) and a range of
-/// tokens.
+/// The data that a run (SSTable) or a merge covers: a token range and an age range. Age is measured in *positions*, the
+/// sequence numbers of checkpoints (memtable flushes).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Area {
-    /// The number (*position*) of the oldest checkpoint covered. Positions start at 1, and order the runs by age.
+    /// The sequence number of the oldest checkpoint (memtable flush) covered. These numbers are called *positions*.
+    /// They start at 1, and order the runs (SSTables) by age.
     pub(crate) first: u32,
     pub(crate) last: u32,
     pub(crate) tokens: Tokens,
 }
 
 impl Area {
-    /// Returns the extent of the run that checkpoint number `position` writes: that one checkpoint, over the whole
-    /// ring.
+    /// Returns the area that a single checkpoint (memtable flush) covers: all tokens, and only the checkpoint number
+    /// `position`.
     pub(crate) fn at(position: u32) -> Area {
         Area { first: position, last: position, tokens: Tokens::ALL }
     }
@@ -75,11 +76,11 @@ impl Area {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RunName {
     pub(crate) area: Area,
-    /// The run's sequence number, unique in its store. Where two runs cover the same tokens and checkpoints, the one
-    /// with the higher number replaces the other.
+    /// The sequence number of the run (SSTable), unique in its store. Where two runs overlap in both token range and
+    /// age, the one with the higher number replaces the other.
     pub(crate) number: u32,
-    /// The part of the run that belongs to this shard, if the run was written for another shard count; otherwise
-    /// `None`.
+    /// Set if the run (SSTable) was written before the node's shard count changed, and can hold keys of other shards.
+    /// Says which part of the file belongs to this shard.
     pub(crate) shared: Option<Shared>,
 }
 
@@ -87,8 +88,8 @@ pub(crate) struct RunName {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shared {
     pub(crate) share: Share,
-    /// The store's last LSN when it received the shared run. It overrides the LSN in the run's footer, which refers to
-    /// the store that wrote the run.
+    /// This store's last LSN at the time when it took over the shared run (SSTable). It overrides the LSN in the run's
+    /// footer, which belongs to the log of the shard that wrote the file.
     pub(crate) upto: Lsn,
 }
 
@@ -104,8 +105,8 @@ impl fmt::Display for RunName {
 }
 
 impl RunName {
-    /// Returns the name of a run that covers the whole ring and holds the checkpoint with the number `position`. The
-    /// run's sequence number is also `position`.
+    /// Returns the name of a run (SSTable) that covers all tokens and holds only checkpoint number `position`.
+    /// `position` is also used as the run's sequence number.
     pub(crate) fn at(position: u32) -> RunName {
         RunName { area: Area::at(position), number: position, shared: None }
     }
@@ -131,7 +132,8 @@ impl RunName {
         };
         let area = Area { first: first as u32, last: last as u32, tokens };
         let run = RunName { area, number: number as u32, shared };
-        // Formatting the name again detects numbers that the casts truncated, and extra numbers in the name.
+        // Check that the parsed name formats back to the input. This rejects extra fields, and numbers that the casts
+        // truncated.
         let is_canonical = run.to_string() == name;
         (is_canonical && 0 < area.first && area.first <= area.last && tokens.from <= tokens.to).then_some(run)
     }

@@ -19,7 +19,7 @@ const BUCKET_BYTES: usize = 24;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Outline {
-    /// The identity hash of the run that this outline belongs to.
+    /// The hash that identifies the run (SSTable) for which this sparse index was built.
     pub(super) run: u64,
     pub(super) fences: Fences,
     pub(super) expiry: Expiry,
@@ -101,8 +101,8 @@ impl OutlineBuilder {
         self.fences.skip();
     }
 
-    /// Completes the outline. `run` is the run's identity hash, and `summary_at` is the file offset of its summary (key
-    /// index).
+    /// Completes the outline, which holds the sparse index and purge times of a run (SSTable). `run` is the hash that
+    /// identifies the run, and `summary_at` is the file offset of its key index.
     pub(super) fn finish(self, run: u64, summary_at: u64) -> Outline {
         Outline { run, fences: self.fences.finish(summary_at), expiry: Expiry::of(self.purgeable) }
     }

@@ -15,11 +15,11 @@ use super::usage::Weight;
 use crate::limits::RunLimits;
 use core::time::Duration;
 
-/// The compaction pressure (backlog, from 0 to 2) at which compaction stops pausing.
+/// The backlog level at which compaction stops pausing and runs at full speed. The backlog (*pressure*) is measured on
+/// a scale from 0 to 2.
 pub(super) const FULL_SPEED: f64 = 1.0;
-/// Determines how long a checkpoint is delayed when compaction is furthest behind. For each byte of the checkpoint, the
-/// delay is the time that compaction takes to write this many bytes. That is more time than compaction needs to keep
-/// up.
+/// The backpressure factor for checkpoints (memtable flushes). At the highest backlog, a checkpoint of `n` bytes waits
+/// as long as compaction takes to write `n` times this many bytes. That is more time than compaction needs to keep up.
 const MERGED_BYTES_EACH: f64 = 8.0;
 /// The longest delay that compaction backpressure imposes on one checkpoint.
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -28,14 +28,14 @@ const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);
 /// one key. `weight` gives the live and dead bytes of the whole store.
 pub(super) fn pressure(depth: usize, weight: Weight, limits: &RunLimits) -> f64 {
     let by_runs = (depth as f64 / limits.runs_merged as f64 - 1.5) / 1.75;
-    // In a large store, compaction reaches full speed when half of the bytes are dead, and the highest pressure when
-    // two thirds are.
+    // In a large store, this is 1 (full compaction speed) when half of the bytes are garbage. It is 2 (the maximum)
+    // when two thirds are garbage.
     let by_space = weight.dead as f64 / (weight.live + 8 * limits.piece_bytes) as f64;
     by_runs.max(by_space).clamp(0.0, 2.0)
 }
 
-/// Returns how long compaction pauses, as a multiple of the time that it has just worked. `is_read` is true if gets
-/// have read from the disk during that time.
+/// Returns how long compaction should pause, as a multiple of the time that it has just worked. `is_read` is true if
+/// lookups read from the disk during that time, which lengthens the pause.
 pub(super) fn rest(pressure: f64, is_read: bool) -> f64 {
     (FULL_SPEED - pressure).max(0.0) * if is_read { 3.0 } else { 1.0 }
 }

@@ -1,4 +1,4 @@
-//! Reads ranges of the store a page at a time: entries for scans, and whole records for other replicas.
+//! Paged reads of token ranges. Scans read index entries, and exports to other replicas read whole records.
 
 use super::RunDisk;
 use super::merged::{Ahead, Buffers, Merged};
@@ -12,19 +12,20 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
 
-/// The read-ahead buffers that recent scan pages have left for reuse, oldest first. Several scans can interleave, and
-/// each moves forward through the tokens. Each set of buffers is therefore stored with the token at which its page
-/// ended, which lets the next page of the same scan find it.
+/// Keeps the read-ahead buffers of paged scans between pages, oldest first. Several scans can interleave, each in
+/// ascending token order. Buffers are therefore stored with the token at which their page ended, where the same scan's
+/// next page looks for them.
 #[derive(Debug, Default)]
 pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
 
 impl PageBuffers {
-    /// Takes the saved read-ahead buffers of the scan page that ended closest before `token`.
+    /// Takes saved read-ahead buffers for a scan page that starts at `token`. Picks those of the page that ended
+    /// closest before `token`, or returns empty buffers if none can be taken.
     fn take(&self, token: u128) -> Buffers {
         let mut kept = lock(&self.0);
         let closest = (0..kept.len()).filter(|at| kept[*at].0 <= token).max_by_key(|at| kept[*at].0);
-        // Another scan may still need these buffers, so take them only if this page continues theirs or all slots are
-        // in use.
+        // These buffers may belong to another scan. Take them only if this page starts where their page ended, or if
+        // all slots are in use.
         let closest = closest.filter(|at| token - kept[*at].0 <= 1 || kept.len() == SCANS_REMEMBERED);
         closest.and_then(|at| kept.remove(at)).map(|(_, buffers)| buffers).unwrap_or_default()
     }
@@ -40,8 +41,8 @@ impl PageBuffers {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Reads one page of a scan by calling `read` with a merged view of the runs that may have records newer than LSN
-    /// `since`. `read` returns the token at which the next page begins.
+    /// Reads one page of a scan. Merges the runs (SSTables) that may have records newer than the LSN `since`, and
+    /// passes the merge to `read`. `read` returns the token at which the next page begins.
     fn read_page(
         &self,
         buffers: &PageBuffers,
@@ -76,7 +77,8 @@ impl<D: RunDisk> StoreState<D> {
         page.next = self.read_page(buffers, tokens, since, 0, |merged| {
             let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
             while let Some(newest) = merged.next()? {
-                // Skipped old entries cost less, but must also count towards the page limit.
+                // Entries skipped as older than `since` still take time to read, so count each as 1/16 of an entry
+                // towards the page limit.
                 let entries = page.entries.len() + page.unreadable.len() + passed / 16;
                 let (token, entry) = (newest.token, newest.entry);
                 if reached.replace(token) != Some(token) && (limits.entries_max <= entries || limits.bytes_max <= bytes)
@@ -113,7 +115,8 @@ impl<D: RunDisk> StoreState<D> {
                     Err(error) => return Err(error),
                 }
             }
-            // The merge reads ahead, so it may have found gaps (unreadable ranges) beyond this page. Leave those out.
+            // Report only the unreadable token ranges that begin within this page. The merge reads ahead, so it may
+            // have found later ones.
             page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.to)).collect();
             Ok(next)
         })?;
@@ -136,8 +139,8 @@ impl<D: RunDisk> StoreState<D> {
                     return Ok(Some(newest.token));
                 }
                 bytes += newest.entry.spot.bytes as usize;
-                // A record inside a gap (an unreadable token range) may be outdated, because the unreadable block may
-                // hold a newer one.
+                // Skip a record in a token range where another file is unreadable, because that file may hold a newer
+                // record of the key.
                 let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&newest.token));
                 if is_doubtful || !keep(newest.token, &newest.key[size_of::<u128>()..]) {
                     continue;

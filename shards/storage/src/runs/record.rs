@@ -21,11 +21,12 @@ const KEY_BYTES_MAX: usize = TOKEN_BYTES + ROUTED_BYTES_MAX;
 const RECORD_BYTES_MAX: usize = HEAD_BYTES + KEY_BYTES_MAX + OBJECT_BYTES_MAX;
 /// The size in bytes of an encoded `Spot`: the kind, length and file offset of a record.
 const SPOT_BYTES: usize = 13;
-/// The size in bytes of an entry in a run's key index, if its object has no purge time. `MORTAL_ENTRY_BYTES` is the
-/// size with a purge time.
+/// The encoded size of a key index entry, in bytes. An entry for a deleted or expiring object also stores when the
+/// object can be purged, and takes `MORTAL_ENTRY_BYTES`.
 const ENTRY_BYTES: usize = SPOT_BYTES + 16;
 const MORTAL_ENTRY_BYTES: usize = ENTRY_BYTES + 8;
-/// The flag in an entry's kind byte that marks an entry with a purge time.
+/// A flag in the kind byte of a key index entry. If set, the entry also stores the time at which its deleted or
+/// expiring object can be purged.
 const MORTAL: u8 = 0x80;
 
 const _: () = assert!(KEY_BYTES_MAX <= u16::MAX as usize);
@@ -70,10 +71,10 @@ impl Entry {
         Entry { spot, lsn, digest: xxhash_rust::xxh3::xxh3_64(object), purge_at: purge_at(object) }
     }
 
-    /// The hash of the object; `None` if the key was removed.
+    /// Returns the hash of the object, or `None` if the key was removed.
     ///
     /// # Errors
-    /// `InvalidData`: the object was damaged before it was copied to this run.
+    /// `InvalidData` if the object was already damaged when compaction copied it to this file.
     pub(super) fn digest(&self) -> io::Result<Option<u64>> {
         match self.spot.kind {
             Kind::Object => Ok(Some(self.digest)),
@@ -188,8 +189,8 @@ pub(crate) fn length_of(bytes: &[u8]) -> io::Result<usize> {
     Err(damaged(format!("invalid record sizes: key {key_bytes} bytes, object {object_bytes} bytes")))
 }
 
-/// The stored key of a record, without verifying the checksum. `record` must have the length that [`length_of`]
-/// returns.
+/// Returns the key of an encoded record, including its token prefix. Does not verify the checksum. `record` must have
+/// the length that [`length_of`] returns.
 pub(crate) fn key_of(record: &[u8]) -> &[u8] {
     &record[HEAD_BYTES..HEAD_BYTES + usize::from(u16_at(record, 18))]
 }

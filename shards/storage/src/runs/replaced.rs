@@ -21,10 +21,10 @@ pub(crate) const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
 /// The number of records sampled from each new run to estimate how many bytes of older runs it supersedes. The estimate
 /// has an error of about 4 %.
 const SAMPLE_RECORDS: u64 = 512;
-/// The typical size of an entry in a run's summary (key index), in bytes.
+/// The typical size of a key index entry, in bytes. Used to estimate how many records a run (SSTable) holds.
 const ENTRY_BYTES: u64 = 72;
 
-/// The bytes of superseded records in each run, keyed by run name.
+/// Maps the file name of each run (SSTable) to its garbage: the bytes of records that newer runs have overwritten.
 pub(super) type Replaced = BTreeMap<String, u64>;
 
 /// Reads the saved counts of superseded bytes per run. Returns an empty map if the file is missing or damaged.
@@ -37,7 +37,8 @@ pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Updates the estimates of live and superseded bytes for all runs in `run_set`.
+    /// Updates, for each run (SSTable) in `run_set`, the estimates of how many bytes are live and how many have been
+    /// overwritten.
     pub(super) fn count_replaced(&self, run_set: &RunSet<D>) -> io::Result<()> {
         run_set.parts.iter().try_for_each(|part| part.run.measure(&part.live))?;
         for part in run_set.parts.iter().filter(|part| !part.run.usage().is_counted) {
@@ -59,7 +60,8 @@ impl<D: RunDisk> StoreState<D> {
         let (mut lookup, mut own_bytes) = (Lookup::new(run_set), 0);
         while let Some(newest) = merged.next()? {
             own_bytes += u64::from(newest.entry.spot.bytes);
-            // Mix in the run's identity, so that each run samples different keys and the sampling errors cancel out.
+            // Seed the sampling hash with the file's identity, so that each file samples different keys and the
+            // sampling errors cancel out.
             let hash = (newest.token as u64 ^ (newest.token >> 64) as u64 ^ part.run.identity).to_le_bytes();
             if !xxhash_rust::xxh3::xxh3_64(&hash).is_multiple_of(each) {
                 continue;
@@ -72,15 +74,16 @@ impl<D: RunDisk> StoreState<D> {
             }
         }
         if name.shared.is_some() {
-            // In a run shared between shards, the records of the other shards count as dead bytes.
+            // This file is shared with other shards. Count their records as garbage, because this shard does not need
+            // them.
             let mut usage = part.run.usage();
             usage.dead_bytes += usage.bytes().saturating_sub(own_bytes);
         }
         Ok(())
     }
 
-    /// Saves each run's count of superseded bytes to a file, for the next startup. If saving fails, the next startup
-    /// counts again. The file also names the runs whose files are lost, until other runs replace them.
+    /// Saves how many bytes of each run (SSTable) have been overwritten, for the next startup. If saving fails, the
+    /// next startup counts them again. Runs whose files are lost stay in the saved list until other runs replace them.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();

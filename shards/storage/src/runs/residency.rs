@@ -1,11 +1,11 @@
-//! Decides which filters and fences (sparse indexes) stay in memory when not all of them fit.
+//! Decides which Bloom filters and sparse indexes stay in memory when not all of them fit.
 //!
-//! The store drops the following, run by run and in this order:
+//! The store drops the following in this order, for one run (SSTable) at a time:
 //! 1. The filters of the oldest runs. Only a get of an absent key then costs an extra read.
-//! 2. Every second fence, up to [`THINNING_MAX`] times. Reads then get longer.
+//! 2. Every second sparse index entry, up to [`THINNING_MAX`] times. Each get then reads more bytes.
 //! 3. The other filters, oldest first. Each dropped filter adds a read to gets of older keys, until compaction merges
 //!    the run with the oldest one.
-//! 4. The remaining fences. The store thread then searches the summaries.
+//! 4. The rest of the sparse indexes. The store thread then searches the full key indexes on disk.
 
 use super::fences::FENCE_BYTES;
 
@@ -18,7 +18,7 @@ const THINNING_MAX: u8 = 4;
 pub(super) struct IndexNeed {
     pub(super) filter: usize,
     pub(super) fences: usize,
-    /// True if the run is the oldest one for its token range.
+    /// True if no older run (SSTable) covers this run's token range.
     pub(super) is_oldest: bool,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct IndexNeed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Residency {
     pub(super) has_filter: bool,
-    /// How many times the fences (sparse index) are halved. `None` means that no fences are in memory.
+    /// How many times the sparse index is halved to save memory. `None` means that it is not kept in memory at all.
     pub(super) thinning: Option<u8>,
 }
 
@@ -37,8 +37,8 @@ impl Residency {
     }
 }
 
-/// Plans which filters and fences of each run stay in memory, within `bytes_max` bytes. `needs` is ordered by the age
-/// of the runs.
+/// Decides which Bloom filters and sparse indexes stay in memory, within `bytes_max` bytes. `needs` has one element per
+/// run (SSTable), oldest first.
 pub(super) fn fit(needs: &[IndexNeed], bytes_max: usize) -> Vec<Residency> {
     let mut plan = vec![Residency { has_filter: true, thinning: Some(0) }; needs.len()];
     let mut bytes: usize = needs.iter().map(|need| need.filter + need.fences).sum();

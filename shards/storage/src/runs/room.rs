@@ -1,20 +1,22 @@
 //! Determines how much disk space a compaction merge can use.
 //!
 //! While the disk accepts writes, a merge must leave enough space for them. On a full disk only deletes are written, so
-//! a merge may use all that is left. A merge that does not fit writes its output in smaller files. After each one,
-//! holes are punched into the input files to free space for the next.
+//! a merge may use all remaining space.
+//!
+//! If the output does not fit, the merge writes it as several smaller files. After each file, it frees space for the
+//! next by punching holes over the input data that it has merged.
 
 use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RunLimits};
 
-/// The disk space, in bytes, that must remain free after a merge has written its output, as long as the disk accepts
-/// puts. A node refuses puts when less than this is free.
+/// The disk space, in bytes, that compaction must leave free. A node refuses puts when less than this is free. The
+/// limit does not apply once the disk is full.
 const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk, a merge needs to leave free only the disk's size divided by this number. The free space below which
-/// a node refuses puts is capped at the same fraction.
+/// On a small disk, caps the space that compaction must leave free at the disk size divided by this number. The same
+/// cap applies to the free-space threshold for refusing puts.
 const FREE_PART: u64 = 8;
-/// The minimum free space, in bytes, that a merge on a full disk needs to write a partial output run. Each run has an
-/// overhead of several pages.
+/// The minimum free space, in bytes, that compaction needs to write part of its output on a full disk. Smaller files do
+/// not pay off, because each has an overhead of several pages.
 const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
 /// The fixed overhead of a run file in bytes, including the encryption header.
 const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
@@ -35,8 +37,8 @@ pub(super) fn fit(bytes: u64, space: Option<DiskSpace>, is_full: bool, limits: &
     let Some(DiskSpace { free_bytes, total_bytes }) = space else { return Fit::Whole };
     let Some(free) = free_bytes.checked_sub(HEAD_BYTES) else { return Fit::None };
     let (whole_max, piece, piece_min) = match is_full {
-        // A partial output takes only half of the free space, because deletes and the other shards on this disk need
-        // space too.
+        // If the output must be split, each file may take only half of the free space. Deletes and the other shards on
+        // this disk need space too.
         true => (free, free_bytes / 2, CUT_FREE_BYTES_MIN / 2),
         false => {
             let half = free.saturating_sub(MERGE_FREE_BYTES.min(total_bytes / FREE_PART)) / 2;

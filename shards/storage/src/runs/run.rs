@@ -31,7 +31,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 /// The minimum size of an entry in a run's summary (key index), in bytes.
 const ENTRY_BYTES_MIN: u64 = 48;
 
-/// An open run file with its verified footer and directory.
+/// An open run file (SSTable), with its verified footer and block directory.
 pub(crate) struct RunContent<D: Disk> {
     pub(super) file: D::File,
     pub(super) footer: Footer,
@@ -48,8 +48,8 @@ pub(crate) struct Run<D: RunDisk> {
     stretches: Box<[Stretch]>,
     /// The hash that identifies this run, computed from its footer and directory. See [`identity_of`].
     pub(super) identity: u64,
-    /// The memory that the run's Bloom filter needs, in bytes. This field and `fence_bytes` are estimates until the
-    /// run's indexes are first loaded.
+    /// The memory that the Bloom filter of this run (SSTable) needs, in bytes. `fence_bytes` is the same for its sparse
+    /// index. Both are estimates until the indexes are first loaded.
     filter_bytes: AtomicUsize,
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
@@ -75,12 +75,12 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Opens the file `label`, which holds the run `name`. The file stores its footer and its directory twice, and one
-    /// intact copy of each suffices.
+    /// Opens the run (SSTable) `name` from the file called `label`. The file has two copies of its footer and of its
+    /// block directory, and one intact copy of each suffices.
     ///
     /// # Errors
-    /// `InvalidData` if there is no intact copy, and `Unsupported` if another version wrote the file. Other errors come
-    /// from the disk.
+    /// `InvalidData` if there is no intact copy, and `Unsupported` if the file has another format version. Other errors
+    /// come from the disk.
     pub(crate) fn open(disk: &D, label: &str, name: RunName) -> io::Result<Run<D>> {
         let mut file = run_ready(disk.open(label))?;
         file.use_direct_io();
@@ -176,7 +176,7 @@ impl<D: RunDisk> Run<D> {
         Ok(entries(&summary).find(|(found, _)| *found == key).map(|(_, entry)| entry))
     }
 
-    /// The index of the summary block (stretch) that may contain `token`; `None` if the token precedes all blocks.
+    /// Returns the number of the key index block that may contain `token`, or `None` if the token precedes all blocks.
     pub(super) fn stretch_of(&self, token: u128) -> Option<usize> {
         self.stretches.partition_point(|stretch| stretch.token <= token).checked_sub(1)
     }
@@ -186,16 +186,17 @@ impl<D: RunDisk> Run<D> {
         self.stretch_of(tokens.from).unwrap_or(0)..self.stretch_of(tokens.to).map_or(0, |last| last + 1)
     }
 
-    /// The token range of the summary block (stretch) with the index `at`.
+    /// Returns the token range that block number `at` of the key index covers.
     pub(crate) fn tokens_of(&self, at: usize) -> Tokens {
         let to = self.stretches.get(at + 1).map_or(self.name.area.tokens.to, |next| next.token - 1);
         Tokens { from: self.stretches[at].token, to }
     }
 
-    /// Reads the summary block (stretch) `at`, keeping only this shard's entries. Decode the result with [`entries`].
+    /// Reads block number `at` of the file's key index. If several shards share the file, keeps only this shard's
+    /// entries. Decode the result with [`entries`].
     ///
     /// # Errors
-    /// `InvalidData` if both the entries and their records are damaged.
+    /// `InvalidData` if the block is damaged and cannot be rebuilt, because its records are damaged too.
     pub(crate) fn summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         let summary = self.whole_summary(at, buffer)?;
         match self.name.shared {
@@ -204,8 +205,8 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Reads block `at` of the run's key index. Unlike `summary`, it keeps the entries that belong to other shards
-    /// sharing the file.
+    /// Reads block number `at` of the file's key index. Unlike `summary`, does not filter out the entries of other
+    /// shards that share the file.
     pub(super) fn whole_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         self.written_summary(at, buffer).or_else(|error| {
             tracing::warn!(run = %self.label, stretch = at, %error, "cannot read an index block; rebuilding it");
@@ -213,15 +214,15 @@ impl<D: RunDisk> Run<D> {
         })
     }
 
-    /// Reads the summary block (stretch) `at` as stored, without rebuilding it if it is damaged.
+    /// Reads block number `at` of the file's key index as it is on disk. Does not rebuild the block if it is damaged.
     pub(crate) fn written_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         let stretch = &self.stretches[at];
         let bytes = stretch.summary_bytes as usize;
         checked_summary(buffer.read(&self.file, stretch.summary_at, bytes, self.footer.directory_at)?, stretch)
     }
 
-    /// Creates a wound (record of lost data) for block `at` of the run's key index, which is unreadable. The wound says
-    /// that unknown keys within `tokens` are missing.
+    /// Reports the unreadable key index block `at` as lost data. The returned `Wound` covers the part of `tokens` in
+    /// that block, because the missing keys are unknown.
     pub(crate) fn lost_stretch(&self, at: usize, tokens: Tokens, error: &io::Error) -> Wound {
         let Tokens { from, to } = self.tokens_of(at).and(tokens).unwrap_or(tokens);
         Wound::of_store((from, to), self.footer.upto, None, &format!("{}: {error}", self.label), unix_seconds())
@@ -239,8 +240,8 @@ impl<D: RunDisk> Run<D> {
     }
 
     fn record_at(&self, offset: u64) -> io::Result<Record> {
-        // Read one page first, which holds most records whole. For a longer record, the header gives the length to
-        // read.
+        // Most records fit in one page, so read one page first. If the record's header gives a greater length, read
+        // again.
         let mut bytes = run_ready(self.file.read_at(offset, PAGE_BYTES))?;
         let length = length_of(&bytes)?;
         if length > bytes.len() {
@@ -251,7 +252,8 @@ impl<D: RunDisk> Run<D> {
 }
 
 impl Run<StdDisk> {
-    /// Takes a shared lock, so that no holes are punched into the file while this run is open. May block briefly.
+    /// Takes a shared file lock, which stops compaction from punching holes in the file while it is open. May block
+    /// briefly.
     pub(crate) fn keep_whole(&self) {
         if let Err(error) = self.file.data.file().lock_shared() {
             tracing::debug!(run = %self.label, %error, "the file cannot be locked");

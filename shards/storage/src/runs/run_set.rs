@@ -1,5 +1,5 @@
-//! An immutable snapshot of the runs of a store. Each change creates a new snapshot, and readers keep the one they
-//! have.
+//! An immutable snapshot of a store's set of runs (SSTables). Each change creates a new snapshot, and readers keep
+//! using the one that they hold.
 
 use super::RunDisk;
 use super::fences::Fences;
@@ -35,23 +35,24 @@ impl RunIndex {
     }
 }
 
-/// A run in a snapshot of the store, with its live token ranges and its in-memory index.
+/// One run (SSTable) in a snapshot of the store. Also holds the run's in-memory index, and the token ranges in which
+/// compaction has not replaced it.
 pub(super) struct Part<D: RunDisk> {
     pub(super) run: Arc<Run<D>>,
-    /// The token ranges in which the run is live, sorted; never empty.
+    /// The token ranges in which compaction has not replaced this run (SSTable). Sorted, and never empty.
     pub(super) live: Vec<Tokens>,
     pub(super) index: RunIndex,
 }
 
 impl<D: RunDisk> Part<D> {
-    /// True if the run is live for any token in `tokens`.
+    /// True if this run (SSTable) is still live, that is, not replaced by compaction, for any token in `tokens`.
     pub(super) fn counts_in(&self, tokens: Tokens) -> bool {
         let next = self.live.get(self.live.partition_point(|live| live.to < tokens.from));
         next.is_some_and(|live| live.from <= tokens.to)
     }
 
-    /// Returns the token ranges in which this run is expected to stay live after a new run is added that covers the
-    /// checkpoints and tokens of `area`.
+    /// Predicts the token ranges in which this run (SSTable) stays live once a new run is added. `area` is the age and
+    /// token range of the new run.
     fn live_after(&self, area: Area) -> Vec<Tokens> {
         let own = self.run.name.area;
         if own.first < area.first || area.last < own.last {
@@ -60,7 +61,8 @@ impl<D: RunDisk> Part<D> {
         self.live.iter().flat_map(|live| live.without(&[area.tokens])).collect()
     }
 
-    /// The run as a merge input, restricted to its live tokens within `ranges`, which must be sorted.
+    /// Returns this run (SSTable) as an input for a k-way merge. The input is limited to those parts of `ranges` in
+    /// which the run is live. `ranges` must be sorted.
     pub(super) fn source(&self, ranges: &[Tokens]) -> Source<D> {
         let within = |range: &Tokens| self.live.iter().filter_map(|live| live.and(*range)).collect::<Vec<_>>();
         Source { run: self.run.clone(), tokens: ranges.iter().flat_map(within).collect() }
@@ -68,18 +70,21 @@ impl<D: RunDisk> Part<D> {
 }
 
 pub(super) struct RunSet<D: RunDisk> {
-    /// The live runs. Runs that share a token are ordered oldest first.
+    /// The live runs (SSTables). Runs with overlapping token ranges are ordered oldest first.
     pub(super) parts: Vec<Part<D>>,
-    /// The names of runs whose files are missing. They stay listed until empty runs replace them.
+    /// The names of the runs (SSTables) whose files are missing. Each stays listed until an empty run fills the gap
+    /// that it left.
     pub(super) lost: Vec<RunName>,
-    /// Maps token ranges to their live runs, as indexes into `parts`.
+    /// Maps each token range to the runs (SSTables) that are live in it, as indexes into `parts`.
     pub(super) layout: Arc<Layout>,
-    /// The Bloom filters and sparse indexes of these runs, in the form that the shard's thread uses to serve gets.
+    /// The Bloom filters and sparse indexes of all runs (SSTables) in this set. The shard's thread uses this view to
+    /// serve gets.
     pub(super) view: KeyFilter,
 }
 
 impl<D: RunDisk> RunSet<D> {
-    /// Builds a set from `runs`, dropping runs that are fully superseded. For `generation` and `was_read` see
+    /// Builds a set from `runs`, leaving out those that compaction has fully replaced. `generation` is the version of
+    /// the store's content. `was_read` tells compaction that lookups are reading the disk. Both are passed to the
     /// [`KeyFilter`].
     pub(super) fn new(
         mut runs: Vec<(Arc<Run<D>>, RunIndex)>,
@@ -121,7 +126,8 @@ impl<D: RunDisk> RunSet<D> {
         RunSet { parts, lost, layout, view }
     }
 
-    /// Returns a copy of the set with `run` added. `changes_keys` is true if the new run changes the results of gets.
+    /// Returns a copy of the set with `run` added. `changes_keys` is true if the new run changes the store's content,
+    /// rather than only compacting it.
     pub(super) fn with_run(&self, run: Arc<Run<D>>, index: RunIndex, changes_keys: bool) -> RunSet<D> {
         let name = run.name;
         let runs = self.parts.iter().map(|part| (part.run.clone(), part.index.clone())).chain([(run, index)]);
@@ -141,7 +147,7 @@ impl<D: RunDisk> RunSet<D> {
                     .all(|part| next.live_tokens(part.run.name) == part.live_after(name.area).as_slice()),
             "invariant 1 of the layout: {name} does not replace exactly the runs whose positions it has"
         );
-        // A set that has lost a file has gaps already.
+        // Check that the new run leaves no gap, unless a lost file had already left one.
         debug_assert!(
             next.gaps().is_empty() || !self.gaps().is_empty(),
             "invariant 3 of the layout: {name} leaves a position without a run"
@@ -149,7 +155,8 @@ impl<D: RunDisk> RunSet<D> {
         next
     }
 
-    /// The token ranges in which the run `name` is live; empty if it is not in the set.
+    /// Returns the token ranges in which compaction has not replaced the run (SSTable) `name`. Empty if that run is not
+    /// in the set.
     fn live_tokens(&self, name: RunName) -> &[Tokens] {
         let order = |name: RunName| (name.area.last, name.number);
         match self.parts.binary_search_by_key(&order(name), |part| order(part.run.name)) {
@@ -158,7 +165,8 @@ impl<D: RunDisk> RunSet<D> {
         }
     }
 
-    /// Returns a copy of the set with new in-memory indexes for the runs in `changed`, identified by run number.
+    /// Returns a copy of the set in which some runs (SSTables) have new in-memory indexes. `changed` pairs a run's
+    /// sequence number with its new index.
     pub(super) fn with_indexes(&self, changed: Vec<(u32, RunIndex)>) -> RunSet<D> {
         let mut changed: std::collections::BTreeMap<u32, RunIndex> = changed.into_iter().collect();
         let part = |Part { run, live, index }: &Part<D>| Part {
@@ -170,18 +178,19 @@ impl<D: RunDisk> RunSet<D> {
         RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation(), view.was_read().clone())
     }
 
-    /// Returns the highest checkpoint number (*position*) that any run covers, or 0 if there is no run.
+    /// Returns the sequence number of the newest checkpoint (memtable flush) that any run covers, or 0 if there are no
+    /// runs.
     pub(super) fn last_position(&self) -> u32 {
         self.parts.iter().map(|part| &part.run.name).chain(&self.lost).map(|name| name.area.last).max().unwrap_or(0)
     }
 
-    /// The LSN up to which the runs durably hold all records.
+    /// The highest LSN that has been flushed to the runs (SSTables). All records up to it are durable there.
     pub(super) fn upto(&self) -> Lsn {
         self.parts.iter().map(|part| part.run.footer().upto).max().unwrap_or_default()
     }
 
-    /// Returns the gaps left by lost run files. Each is a range of checkpoints and tokens, with the highest LSN that
-    /// the lost run may have held.
+    /// Returns the gaps left by lost run files (SSTables). Each gap gives the age and token range of the missing data,
+    /// and the highest LSN that may be missing.
     pub(super) fn gaps(&self) -> Vec<(Area, Lsn)> {
         let run = |index: u32| &self.parts[index as usize].run;
         let gaps = self.layout.gaps(|index| run(index).name.area, self.last_position());

@@ -39,8 +39,8 @@ pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(written)
 }
 
-/// Returns an encoded sample filter. Of its slices (parts of the token range), the first holds keys, one matches every
-/// key, and the others are empty.
+/// Returns an encoded sample Bloom filter. A filter is partitioned by token range. In the sample, the first partition
+/// holds keys, another matches every key, and the rest are empty.
 pub(crate) fn filter() -> Vec<u8> {
     let mut filter = FilterBuilder::default();
     (0..40).for_each(|key| filter.add((key << 64) | (key * 0x9E37_79B9_7F4A_7C15)));
@@ -55,7 +55,8 @@ pub(crate) fn seal_filter(bytes: &mut [u8]) {
     }
 }
 
-/// Decodes a filter and encodes it again. Querying it must not panic.
+/// Decodes a Bloom filter and encodes it again, for round-trip tests. Also queries the filter, to check that this does
+/// not panic.
 pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut aligned = AlignedVec::new();
     aligned.extend_from_slice(bytes);

@@ -1,8 +1,8 @@
-//! Determines which keys of a shared run belong to a shard.
+//! Determines which keys belong to a shard when several shards share a run (SSTable).
 //!
-//! Virtual nodes are distributed over the shards of a node round-robin. When the number of shards changes, the runs are
-//! not rewritten. Each new shard gets hard links to them, under names that say which virtual nodes belong to it, and
-//! ignores the others.
+//! Virtual nodes are assigned to a node's shards round-robin. When the number of shards changes, the runs are not
+//! rewritten. Instead, each new shard gets hard links to them. The link names say which virtual nodes belong to the
+//! shard, and it ignores the keys of all other virtual nodes.
 
 use super::format::{entries, write_entry};
 use crate::planted::{StorageBug, is_planted};
@@ -13,13 +13,14 @@ pub(crate) fn shard_of(token: u128, vnode_bits: u8, shards: u16) -> u16 {
     ((token >> (u128::BITS - u32::from(vnode_bits))) % u128::from(shards)) as u16
 }
 
-/// Upper bound of the number of virtual nodes.
+/// The maximum number of virtual nodes in a ring.
 const VNODES_MAX: u32 = 1 << 16;
 
-/// A shard's part of a run that several shards share: the virtual nodes whose number modulo `of` equals `rest`.
+/// The virtual nodes that one shard owns in a run (SSTable) shared by several shards. They are those for which
+/// `vnode % of == rest`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Share {
-    /// The ring has `2^vnode_bits` virtual nodes; 1 to 16.
+    /// The ring has `2^vnode_bits` virtual nodes. This field ranges from 1 to 16.
     pub(super) vnode_bits: u8,
     pub(super) of: u32,
     pub(super) rest: u32,
@@ -42,20 +43,22 @@ impl Share {
 
     /// Returns the virtual nodes that are in both sets, or `None` if there are none.
     pub(crate) fn and(&self, other: &Share) -> Option<Share> {
-        // Any common multiple of the two moduli works. This search finds the smallest one.
+        // Each set is defined by a modulus, so their intersection repeats with any common multiple of the two. Find the
+        // least one.
         let of = (1..VNODES_MAX).find(|of| of % self.of == 0 && of % other.of == 0).unwrap_or(VNODES_MAX);
         let rest = (0..of.min(1 << self.vnode_bits)).find(|&vnode| self.has(vnode) && other.has(vnode))?;
         Some(Share { of, rest, ..*self })
     }
 
-    /// The first and the last token of each virtual node in the share.
+    /// Returns the token range of each virtual node in this set, as its first and last token.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = (u128, u128)> {
         let shift = u128::BITS - u32::from(self.vnode_bits);
         let vnodes = (self.rest..1 << self.vnode_bits).step_by(self.of as usize);
         vnodes.map(move |vnode| (u128::from(vnode) << shift, (u128::from(vnode) << shift) | ((1 << shift) - 1)))
     }
 
-    /// Returns the encoded entries of `summary` (a run's key index) whose tokens belong to this share.
+    /// Filters the encoded key index `summary`, keeping only the entries whose tokens fall into this set of virtual
+    /// nodes.
     pub(super) fn filter(&self, summary: &[u8]) -> Vec<u8> {
         let mut own = Vec::with_capacity(summary.len());
         let is_own = |key: &[u8]| self.has_token(token_at(key));

@@ -1,4 +1,5 @@
-//! Auxiliary files beside the runs, whose content can be rebuilt. Each is written and read as a whole.
+//! Reads and writes the auxiliary files stored next to the runs (SSTables), such as Bloom filters. These files can be
+//! rebuilt, and each is written and read as a whole.
 
 use super::RunDisk;
 use super::name::NEW;
@@ -12,7 +13,8 @@ use std::io;
 /// enough that other users of the disk do not wait long.
 const PIECE_BYTES: usize = 512 << 10;
 
-/// Reads a whole side file, including any zero padding of its last page. `None` if the file does not exist.
+/// Reads a whole auxiliary file, such as a Bloom filter, including any zero padding of its last page. Returns `None` if
+/// the file does not exist.
 pub(super) fn read_side_file<D: RunDisk>(
     disk: &D,
     name: &str,

@@ -40,19 +40,20 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) index_bytes_max: usize,
     run_set: Mutex<Arc<RunSet<D>>>,
     retired: Mutex<Retired<D>>,
-    /// The last run number that was assigned. This lock serializes changes of the run set.
+    /// The last sequence number assigned to a run (SSTable). The mutex also serializes all changes to the set of runs.
     changing: Mutex<u32>,
     pub(super) signal: CompactionSignal,
     /// The total size in bytes of all runs written since the store was opened.
     pub(super) written_bytes: AtomicU64,
     /// The part of `written_bytes` that compaction has written.
     pub(super) merged_bytes: AtomicU64,
-    /// The purge horizon: objects with a non-zero purge time up to this value may be purged.
+    /// The time up to which purging is allowed. Compaction may drop a deleted or expired object whose purge time is at
+    /// or before this time. A purge time of 0 means never.
     pub(super) horizon: AtomicU64,
     /// True if the disk is full and accepts no puts.
     pub(super) is_full: AtomicBool,
-    /// The token ranges that a merge found completely unreadable. Each comes with a flag that is true once the shard
-    /// has recorded the range as lost data. Merges over a range fail while its flag is false.
+    /// The token ranges that compaction found completely unreadable. The flag becomes true once the shard has recorded
+    /// the range as lost data. Until then, compaction of that range fails.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
     /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
@@ -62,19 +63,20 @@ pub(super) struct StoreState<D: RunDisk> {
 struct Retired<D: RunDisk> {
     /// Earlier snapshots of the run set, oldest first.
     sets: Vec<Arc<RunSet<D>>>,
-    /// Runs that are not in the current set.
+    /// Runs (SSTables) that have been replaced, but that readers may still be using.
     runs: Vec<Arc<Run<D>>>,
 }
 
-/// How a new run changes the store.
+/// Says whether a new run (SSTable) adds to the store's existing runs or replaces some of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Placement {
-    /// The run adds new records, and becomes the newest run.
+    /// The new run (SSTable) adds records on top of all existing runs, and replaces none of them.
     Newest,
-    /// The new run replaces older runs in the given range of checkpoints and tokens. The store's content stays the
-    /// same.
+    /// The new run (SSTable) is the output of a compaction. It replaces the runs in the given age and token range,
+    /// without changing the store's content.
     Merged(Area),
-    /// The new run replaces older runs in the given range of checkpoints and tokens, and changes the store's content.
+    /// The new run (SSTable) replaces the runs in the given age and token range, and changes the store's content, as in
+    /// an import.
     Rewritten(Area),
 }
 
@@ -83,7 +85,8 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Opens the runs on `disk`. `is_paced` is true if compaction has its own thread, which pauses between steps.
+    /// Opens the runs (SSTables) on `disk`. `is_paced` is true if compaction has its own thread, and is throttled by
+    /// pauses.
     pub(super) fn open(
         disk: D,
         limits: RunLimits,
@@ -93,8 +96,8 @@ impl<D: RunDisk> StoreState<D> {
         let replaced = read_replaced(&disk);
         let (run_set, newest) = open_runs(&disk, replaced.keys().filter_map(|name| RunName::parse(name)))?;
         for Part { run, live, .. } in &run_set.parts {
-            // The saved count of dead bytes applies to the run's live ranges, so measure those first. If that fails,
-            // compaction measures them again later.
+            // Measure the file's live token ranges before restoring its saved garbage count, which refers only to those
+            // ranges. If measuring fails, compaction does it later.
             if let (Ok(()), Some(bytes)) = (run.measure(live), replaced.get(&run.name.to_string())) {
                 let mut usage = run.usage();
                 (usage.dead_bytes, usage.is_counted) = (*bytes, true);
@@ -138,10 +141,11 @@ impl<D: RunDisk> StoreState<D> {
         self.disk.space().is_none_or(|space| bytes <= space.free_bytes)
     }
 
-    /// Reads the record of a key by searching the summaries of the runs; `None` if the key is absent or removed.
+    /// Reads the record of `key` by searching the full key indexes of the runs (SSTables). Returns `None` if the key is
+    /// absent or removed.
     ///
     /// # Errors
-    /// `InvalidData`: the record exists and is damaged.
+    /// `InvalidData` if the record exists but is damaged.
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Record>> {
         for (_, run) in self.run_set().with(token_at(key)) {
             if let Some(entry) = run.find(key)? {
@@ -167,9 +171,9 @@ impl<D: RunDisk> StoreState<D> {
         self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Publishes a finished run by renaming the temporary file `name`. `base` is the snapshot of the store from which
-    /// the new run was built. If the runs that the new run would replace have changed since that snapshot, returns
-    /// `None` and changes nothing.
+    /// Publishes a finished run (SSTable) by renaming the temporary file `name`. `base` is the snapshot of the store
+    /// from which the run was built. Returns `None` and changes nothing if the runs to be replaced have changed since
+    /// that snapshot.
     pub(super) fn place(
         &self,
         name: &str,
@@ -192,7 +196,7 @@ impl<D: RunDisk> StoreState<D> {
                 .all(|part| area.first <= part.run.name.area.first && part.run.name.area.last <= area.last),
             "invariant 2 of the layout: a run replaces whole runs of each column"
         );
-        // If the next steps fail, a file with this number may exist, so the number must not be reused.
+        // Use up the sequence number first. Even if the next steps fail, they may leave a file with this number behind.
         *number += 1;
         let WrittenRun { content, filter, outline } = written;
         let run = Arc::new(Run::new(RunName { area, number: *number, shared: None }, content));
@@ -202,8 +206,8 @@ impl<D: RunDisk> StoreState<D> {
         self.write_index_file(|disk| write_outline(disk, &run, &outline));
         run_ready(self.disk.rename(name, &run.name.to_string()))?;
         if let Err(error) = run_ready(self.disk.sync_dir("")) {
-            // Remove the unpublished run. A later run may reuse some of its positions (age ranks), and the next startup
-            // must not find both.
+            // Remove the unpublished file. A later file may cover some of the same checkpoint numbers, and the next
+            // startup must not find both.
             let _ = remove_file(&self.disk, &run.name.to_string());
             return Err(error);
         }
@@ -238,8 +242,9 @@ impl<D: RunDisk> StoreState<D> {
         retired.sets.push(before);
     }
 
-    /// Frees the disk space of replaced runs that no reader needs any more. Closes the fully replaced runs, and punches
-    /// holes into the partly replaced ones. Returns false if a reader still holds an old run or run set.
+    /// Frees the disk space of compacted runs (SSTables) once no reader needs them. Closes the fully replaced runs, and
+    /// punches holes over the replaced parts of the others. Returns false if a reader still holds an old run or
+    /// snapshot.
     pub(super) fn release(&self) -> bool {
         let (oldest, is_done, unused) = {
             let _changing = self.change();
@@ -259,8 +264,8 @@ impl<D: RunDisk> StoreState<D> {
         is_done
     }
 
-    /// Checks that the shard has recorded every unreadable range in `gaps` as lost data, and returns an error if not.
-    /// Remembers the unrecorded ranges, so that they can be reported to the shard.
+    /// Fails unless the shard has recorded every unreadable range in `gaps` as lost data. Remembers the unrecorded
+    /// ranges, so that they can be reported to the shard.
     pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
         let mut unreadable = lock(&self.unreadable);
         let mut outcome = Ok(());
@@ -278,8 +283,8 @@ impl<D: RunDisk> StoreState<D> {
         outcome
     }
 
-    /// Replaces lost runs with empty ones, and lets merges skip unreadable ranges. Call this once the shard has
-    /// recorded all data losses.
+    /// Lets compaction continue after a data loss. Replaces each lost run (SSTable) with an empty one, and allows
+    /// merges to skip unreadable ranges. Call this once the shard has recorded all data losses.
     pub(super) fn forget_losses(&self) -> io::Result<()> {
         const NAME: &str = "new-gap";
         lock(&self.unreadable).iter_mut().for_each(|(_, is_recorded)| *is_recorded = true);

@@ -31,14 +31,15 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-/// The scheduling priority (nice value) of the compaction thread. On a busy CPU core, the thread gets a quarter of the
-/// time.
+/// The nice value of the compaction thread. When it competes with a normal thread for a core, it gets a quarter of the
+/// CPU time.
 const NICE: i32 = 5;
-/// Delay before compaction checks again whether readers have released replaced runs.
+/// How often compaction checks whether readers have released the files that it has replaced.
 const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before retrying compaction that failed or ran out of disk space. Other processes may have freed space by then.
+/// The delay before compaction is retried after an error or a lack of disk space. Other processes may free space in the
+/// meantime.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Temporary name of the run that a checkpoint writes.
+/// The temporary name of the file that a checkpoint (memtable flush) is writing.
 const NEW_RUN: &str = "new-run";
 
 /// The sorted store of one shard.
@@ -53,8 +54,8 @@ pub struct RunStore<D: RunDisk = StdDisk> {
 }
 
 impl RunStore {
-    /// Opens or creates the store in the directory `path`, with a compaction thread. Reads only the directories and
-    /// indexes of the runs.
+    /// Opens or creates the store in the directory `path`, and starts its compaction thread. Reads only the metadata
+    /// and indexes of the runs (SSTables), not their records.
     pub fn open(path: &Path, config: &StoreConfig) -> Result<RunStore, SortedStoreError> {
         let name: Arc<str> = path.display().to_string().into();
         let failed = |error: io::Error| SortedStoreError::failed(&name, &error);
@@ -105,8 +106,8 @@ impl<D: RunDisk> RunStore<D> {
         RunStore::with_limits(disk, RunLimits::default(), usize::MAX)
     }
 
-    /// Like `RunStore::on`, but with custom limits. `index_bytes` is the memory limit for the runs' directories,
-    /// filters and fences.
+    /// Opens the store like `RunStore::on`, but with custom limits. `index_bytes` is the memory limit for Bloom
+    /// filters, sparse indexes and block directories.
     pub fn with_limits(disk: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
         Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, false)?), None))
     }
@@ -118,7 +119,7 @@ impl<D: RunDisk> RunStore<D> {
         names
     }
 
-    /// The live runs as merge inputs, for a backup.
+    /// Returns the live runs (SSTables) as inputs for a k-way merge, which a backup reads.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sources(&self) -> Vec<super::Source<D>> {
         self.state.run_set().parts.iter().map(|part| part.source(&[Tokens::ALL])).collect()
@@ -195,7 +196,7 @@ impl<D: RunDisk> RunStore<D> {
 
 impl<D: RunDisk> SortedStore for RunStore<D> {
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
-        // Damage affects only this object; any other error affects the whole store.
+        // Report corrupt data as an error of this object only. Report any other error as a failure of the whole store.
         let record = self.state.get(&stored_key(token, routed)).map_err(|error| match is_damage(&error) {
             true => SortedStoreError::Unreadable { what: error.to_string() },
             false => self.failed(&error),
@@ -240,7 +241,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
 
     fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
         self.task(move |state| {
-            // Convert the error, so that it is not reported as damage of this store's files.
+            // Wrap the error, so that corrupt records from the peer are not mistaken for damage to this store's files.
             let records = imported_records(&chunks, &mut accept);
             state.import(&records.map_err(|error| io::Error::other(format!("a peer sent damaged records: {error}")))?)
         })
@@ -274,8 +275,8 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         }
     }
 
-    /// Reports missing runs and unreadable ranges as wounds (records of lost data). The keys of a missing run are
-    /// unknown, so its wound covers the run's whole token range.
+    /// Reports missing runs (SSTables) and unreadable token ranges as lost data. The keys of a missing run are unknown,
+    /// so its whole token range is reported.
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is missing, or its header and footer are damaged";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
@@ -291,7 +292,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     fn sizes(&self) -> StoreSizes {
         let (run_set, horizon) = (self.state.run_set(), self.state.horizon.load(Ordering::Relaxed));
         let sum = |of: &dyn Fn(&Part<D>) -> u64| run_set.parts.iter().map(of).sum::<u64>();
-        // Assume that the live fraction of the whole file equals the live fraction of its records.
+        // Estimate a file's live bytes by applying the live fraction of its records to the whole file size.
         let live_bytes = |Part { run, .. }: &Part<D>| {
             let records = run.footer().summary_at.saturating_sub(PAGE_BYTES as u64).max(1);
             (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / records as f64) as u64

@@ -18,7 +18,7 @@ use crate::sorted_store::token_at;
 use bytes::Bytes;
 use std::io;
 
-/// Temporary file name of a run while an import or a range drop writes it.
+/// The temporary name of the file that is written when a token range is imported or dropped.
 const NEW_RANGE: &str = "new-range";
 /// The maximum number of attempts to rewrite a token range. An attempt is repeated if compaction has replaced the
 /// range's runs in the meantime.
@@ -42,7 +42,8 @@ pub fn token_span(chunks: &[Bytes]) -> Option<(u128, u128)> {
     })
 }
 
-/// Checks exported records, and returns the accepted objects in ring order, each key once.
+/// Decodes and verifies the records that another replica has exported. Returns the objects that `accept` allows, in
+/// token order and without duplicate keys.
 pub(crate) fn imported_records(chunks: &[Bytes], accept: &mut Accept) -> io::Result<Vec<Record>> {
     let mut records = Vec::new();
     for mut rest in chunks.iter().cloned() {
@@ -69,12 +70,12 @@ impl<D: RunDisk> StoreState<D> {
         if !self.has_room(2 * bytes) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
         }
-        // Rewriting the token range pays off only if the import is large, and at least as large as the data already
-        // stored there.
+        // Rewrite the whole token range as one file only where that pays off. The import must be large, and at least as
+        // large as the data already stored in the range.
         if self.limits.piece_bytes / 64 <= bytes && stored_bytes(&self.run_set(), tokens) <= bytes {
             if self.run_set().parts.is_empty() {
-                // In an empty store, first add an empty run, so that tokens outside the imported range also have a run
-                // at position 1.
+                // Every token must be covered by a run (SSTable) for checkpoint 1, or the gap would look like a lost
+                // file. In an empty store, first add an empty run that covers all tokens.
                 self.write_run(NEW_RANGE, |writer| self.add(NEW_RANGE, writer, Lsn(0)))?;
             }
             return self.rewrite(tokens, &[tokens], records);
@@ -121,8 +122,8 @@ impl<D: RunDisk> StoreState<D> {
         groups.into_iter().try_for_each(|(group, _)| self.rewrite(group, &group.without(&ranges), &[]))
     }
 
-    /// Rewrites the token range `tokens` as a single run. The run holds the stored records within `kept`, and the
-    /// `imported` records whose keys have no stored object.
+    /// Rewrites the token range `tokens` as a single run (SSTable). Existing records survive only if they are within
+    /// `kept`. The `imported` records are added, unless their key already has an object.
     fn rewrite(&self, tokens: Tokens, kept: &[Tokens], imported: &[Record]) -> io::Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();

@@ -15,14 +15,16 @@ const PAGE: u64 = PAGE_BYTES as u64;
 
 #[derive(Clone, Debug)]
 pub(super) struct Usage {
-    /// The token ranges in which the run is live, each with the byte range of its records in the file.
+    /// The token ranges in which compaction has not replaced this run (SSTable). Each comes with the byte range of its
+    /// records in the file.
     extents: Vec<(Tokens, Range<u64>)>,
     /// The estimated bytes of this run's records that newer runs have superseded.
     pub(super) dead_bytes: u64,
-    /// True once the records that this run supersedes have been added to the `dead_bytes` of older runs.
+    /// True once this run (SSTable) is included in the garbage estimates. The records that it overwrites have then been
+    /// added to the `dead_bytes` of older runs.
     pub(super) is_counted: bool,
-    /// The token ranges in which the run was live when holes were last punched into its file. The records in these
-    /// ranges are still on disk.
+    /// The token ranges whose records are still on disk. The rest of the file's records have been freed by punching
+    /// holes.
     unpunched: Vec<Tokens>,
     pub(super) punched_bytes: u64,
 }
@@ -33,7 +35,7 @@ impl Usage {
         Usage { extents, dead_bytes: 0, is_counted: false, unpunched, punched_bytes: 0 }
     }
 
-    /// Bytes of the records in the ranges in which the run is live.
+    /// Returns the size in bytes of the file's records, excluding the token ranges that compaction has replaced.
     pub(super) fn bytes(&self) -> u64 {
         self.extents.iter().map(|(_, records)| records.end.saturating_sub(records.start)).sum()
     }
@@ -63,9 +65,9 @@ fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
 }
 
 impl<D: RunDisk> Run<D> {
-    /// Updates the run's space accounting after its live token ranges have changed to `live`. Finds the byte ranges of
-    /// the records that are still live. The estimate of dead bytes shrinks in proportion, which assumes that dead
-    /// records are evenly distributed.
+    /// Updates the space accounting of this run (SSTable) after compaction has replaced part of it. `live` lists the
+    /// remaining token ranges, whose byte ranges are looked up. The garbage estimate shrinks in proportion, assuming
+    /// that garbage is evenly distributed.
     pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();
@@ -84,8 +86,8 @@ impl<D: RunDisk> Run<D> {
         live.iter().map(extent).collect()
     }
 
-    /// Returns the byte range of the records within `tokens`. The range is slightly too wide where a summary block is
-    /// damaged.
+    /// Returns the byte range in the file that holds the records within `tokens`. The range is slightly too wide if a
+    /// block of the key index is damaged.
     fn records_of(&self, tokens: Tokens) -> io::Result<Range<u64>> {
         let stretches = self.stretches_in(tokens);
         if stretches.is_empty() {
@@ -107,7 +109,7 @@ impl<D: RunDisk> Run<D> {
         self.stretches().get(stretch).map_or(self.footer().summary_at, |stretch| stretch.records_at)
     }
 
-    /// Estimates the file offset of the record with this token from the run's block directory.
+    /// Estimates the file offset of the record with this token, by interpolating within its block of keys.
     fn estimate_offset(&self, token: u128) -> u64 {
         let Some(at) = self.stretch_of(token) else { return PAGE };
         let (Tokens { from, to }, start) = (self.tokens_of(at), self.records_at(at));
@@ -115,7 +117,8 @@ impl<D: RunDisk> Run<D> {
         start + (part * self.records_at(at + 1).saturating_sub(start) as f64) as u64
     }
 
-    /// Estimates the live and dead bytes of the records with these tokens, within the run's live ranges.
+    /// Estimates the live bytes and the garbage bytes of this run (SSTable) within `tokens`. Ignores token ranges that
+    /// compaction has already replaced.
     pub(super) fn weight(&self, tokens: Tokens, horizon: u64) -> Weight {
         let usage = self.usage();
         let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.to < tokens.from)..];
@@ -125,14 +128,15 @@ impl<D: RunDisk> Run<D> {
             end.min(records.end).saturating_sub(start.max(records.start))
         };
         let bytes: u64 = extents.iter().take_while(|(extent, _)| extent.from <= tokens.to).map(bytes_of).sum();
-        // Round up to whole pages, because the records section of the file is padded to a page boundary.
+        // Round the purgeable bytes up to whole pages. The next line compares them with the size of the file's records
+        // section, which is padded to a page boundary.
         let purgeable = self.expiry().map_or(0, |expiry| expiry.due(horizon).bytes).next_multiple_of(PAGE);
         let purgeable = scaled(purgeable, bytes, self.footer().summary_at.saturating_sub(PAGE));
         let dead = bytes.min(scaled(usage.dead_bytes, bytes, usage.bytes()) + purgeable);
         Weight { live: bytes - dead, dead }
     }
 
-    /// Estimates the number of objects whose purge time is later than `horizon`.
+    /// Estimates the number of deleted or expiring objects that cannot be purged yet at the time `horizon`.
     pub(super) fn objects_awaiting_purge(&self, horizon: u64) -> u64 {
         let all = self.footer().purgeable.waiting(horizon);
         all.saturating_sub(self.expiry().map_or(0, |expiry| expiry.due(horizon).objects))
@@ -144,8 +148,8 @@ impl<D: RunDisk> Run<D> {
         run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok()
     }
 
-    /// Punches holes over the records and summary entries outside the token ranges `live`. No reader may still need
-    /// that data.
+    /// Frees disk space by punching holes over the records and key index entries outside the token ranges `live`. The
+    /// caller must ensure that no reader still needs that data.
     pub(super) fn punch(&self, live: &[Tokens]) -> io::Result<()> {
         if self.usage().unpunched == live || self.stretches().is_empty() {
             return Ok(());

@@ -44,8 +44,8 @@ pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,
     file: D::File,
     stretch_bytes: usize,
-    /// The file offset at which the buffered bytes in `pending` will be written. The file is synced when this offset
-    /// reaches `sync_at`.
+    /// The file offset at which the buffer `pending` will be written. When this offset reaches `sync_at`, the file is
+    /// synced.
     at: u64,
     sync_at: u64,
     pending: Vec<u8>,
@@ -79,8 +79,9 @@ impl<D: RunDisk> RunWriter<D> {
         })
     }
 
-    /// Marks the run as the oldest one for its tokens, which gives it a smaller, less precise Bloom filter. Gets search
-    /// the oldest run last, so its false positives cost an extra read only for keys that do not exist.
+    /// Gives the run (SSTable) a smaller, less precise Bloom filter, because it is the oldest run for its tokens.
+    /// Lookups search the oldest run last. A false positive there costs an extra read only for a key that does not
+    /// exist.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
     }
@@ -102,7 +103,7 @@ impl<D: RunDisk> RunWriter<D> {
         self.enter(key, &entry)
     }
 
-    /// Appends a record copied from another run. `entry` is the record's summary entry in that run.
+    /// Appends a record copied from another run (SSTable). `entry` is the record's key index entry in that run.
     pub(crate) fn copy(&mut self, record: &Record, entry: &Entry) -> io::Result<()> {
         let spot = Spot { offset: self.at + self.pending.len() as u64, ..entry.spot };
         self.pending.extend_from_slice(record.bytes());

@@ -54,7 +54,8 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
             return found;
         }
     };
-    // Check each segment against its successor. This skips the last segment, which is still being written.
+    // Check each log segment up to the LSN at which the next one begins. This skips the last segment, which is still
+    // being written.
     for pair in ids.windows(2) {
         if is_cancelled.load(Ordering::Acquire) {
             break;

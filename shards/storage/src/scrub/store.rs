@@ -1,4 +1,4 @@
-//! Scrubs the runs of a sorted store.
+//! Scrubs a sorted store: verifies the checksums in its runs (SSTables).
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
@@ -18,9 +18,9 @@ use std::time::Instant;
 
 /// Verifies every record in a shard's sorted store, blocking the calling thread. The store may be in use.
 ///
-/// To limit the load, it sleeps after each block of keys for `rest_times` times as long as the check took. `known`
-/// lists the wounds (ranges with lost data) that are already recorded. Damage within them is counted, but yields no new
-/// wound.
+/// To limit the load, the scrub sleeps after each block of keys. The sleep lasts `rest_times` times as long as checking
+/// the block took. `known` lists the token ranges already recorded as lost. Damage within them is counted, but is not
+/// reported as a new loss.
 pub fn check_shard_store(
     shard_path: &Path,
     keyring: &Keyring,
@@ -35,7 +35,8 @@ pub fn check_shard_store(
         let names = standing(&disk)?;
         for (place, (name, _)) in (0..).zip(&names) {
             let run = match Run::open(&disk, &name.to_string(), *name) {
-                // The file is gone because compaction has merged the run in the meantime, and so has already read it.
+                // Skip a file that compaction has removed in the meantime. It needs no scrub, because compaction has
+                // just read it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     found.note(path.join(name.to_string()).display().to_string(), error.to_string());
@@ -44,8 +45,8 @@ pub fn check_shard_store(
                 run => run?,
             };
             found.files += 1;
-            // Lock the file, so that no more holes are punched into it. Check only its live ranges, because the rest
-            // may already be holes.
+            // Lock the file, so that compaction punches no more holes in it. Check only the token ranges that
+            // compaction has not replaced, because the rest may already be holes.
             run.keep_whole();
             let live = standing(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
             let mut check = StretchCheck::new(&run, path.join(name.to_string()));
@@ -78,7 +79,8 @@ fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
     look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
 }
 
-/// Verifies the summary blocks (stretches) of one run and their records, in ascending order.
+/// Verifies one run (SSTable) block by block, in ascending order. Checks both the key index and the records of each
+/// block.
 pub(crate) struct StretchCheck<'a, D: RunDisk> {
     run: &'a Run<D>,
     file: PathBuf,
@@ -92,11 +94,11 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
         StretchCheck { run, file, summaries, records }
     }
 
-    /// Verifies one summary block (stretch) and its records within `tokens`. Damaged records for which `is_replaced`
-    /// returns true are ignored.
+    /// Verifies block number `stretch` of the key index, and those of its records that are within `tokens`. Ignores a
+    /// damaged record if `is_replaced` returns true for it.
     ///
     /// # Errors
-    /// An I/O error other than damage.
+    /// Fails only on an I/O error that does not indicate damage.
     pub(crate) fn check(
         &mut self,
         stretch: usize,

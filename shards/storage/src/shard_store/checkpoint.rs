@@ -37,7 +37,7 @@ impl Frozen {
 }
 
 impl ShardStore {
-    /// True if it is time to [`freeze`](ShardStore::freeze).
+    /// True if a memtable should be flushed. The caller starts the flush with [`freeze`](ShardStore::freeze).
     pub fn checkpoint_due(&self) -> bool {
         match &self.frozen {
             Frozen::Waiting(frozen) => frozen.last_lsn <= self.committed,
@@ -73,7 +73,8 @@ impl ShardStore {
         }
         let room = self.room.take().unwrap_or_else(|| Memtable::with_room_for(self.active.len()));
         let table = core::mem::replace(&mut self.active, room);
-        // Entries that have not moved into the cache yet are dropped; the sorted store has them.
+        // Discard the previous frozen memtable, even if some of its entries have not moved into the cache yet. The
+        // sorted store already has them.
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
             Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
@@ -129,8 +130,8 @@ impl ShardStore {
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
 
-    /// Returns how full the active memtable has become while a checkpoint is in progress, where 1 means full. Returns 0
-    /// if no checkpoint is in progress.
+    /// Returns the fill level of the active memtable while the previous one is being flushed, where 1 means full.
+    /// Returns 0 if no flush is in progress.
     pub fn fill_beside_checkpoint(&self) -> f64 {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
@@ -146,17 +147,18 @@ impl ShardStore {
         self.active.bytes() >= self.limits.memtable_bytes_max || self.log_bytes >= self.limits.log_bytes_max
     }
 
-    /// Takes the active memtable during log replay if it is full, so that a log larger than memory can be recovered.
-    /// The caller must write the memtable to the sorted store immediately.
+    /// Removes and returns the active memtable if it fills up during log replay. This lets a log larger than memory be
+    /// recovered. The caller must write the memtable to the sorted store immediately.
     ///
-    /// Here, full means twice the normal memtable size. The two memtables that were in memory before the restart then
-    /// fit without a write during startup. The first checkpoint writes their data later, while the shard already serves
+    /// Here, full means twice the normal memtable size. That is enough for both memtables from before the restart, so
+    /// startup normally writes nothing. The first checkpoint writes their data later, while the shard already serves
     /// requests.
     pub(crate) fn spill_if_full(&mut self) -> Option<FrozenMemtable> {
         (2 * self.limits.memtable_bytes_max <= self.active.bytes()).then(|| self.spill())
     }
 
-    /// Takes the active memtable during log replay, regardless of its size. See [`ShardStore::spill_if_full`].
+    /// Removes and returns the active memtable during log replay, even if it is not full. See
+    /// [`ShardStore::spill_if_full`].
     pub(crate) fn spill(&mut self) -> FrozenMemtable {
         let table = core::mem::take(&mut self.active);
         self.frozen_upto = self.last_lsn;
@@ -165,16 +167,17 @@ impl ShardStore {
         FrozenMemtable::new(table, self.last_lsn, self.hlc_bound, None)
     }
 
-    /// Counts `bytes` of existing log files towards the log size that triggers a checkpoint. Each startup leaves a log
-    /// file behind, and the next startup must read that file completely even if it holds little data. Counting the
-    /// files makes a checkpoint due after several restarts in a row, which removes them.
+    /// Counts the existing log files, `bytes` in total, towards the log size that triggers a checkpoint. Each startup
+    /// leaves a log file behind, which later startups must read in full even if it holds little data. Counting these
+    /// files triggers a checkpoint after several restarts, and that checkpoint removes them.
     pub(crate) fn count_log_files(&mut self, bytes: u64) {
         if self.last_lsn != self.frozen_upto {
             self.log_bytes = self.log_bytes.max(bytes);
         }
     }
 
-    /// Requests a checkpoint as soon as the next record is appended, so that the current log files are deleted.
+    /// Makes a checkpoint due as soon as the next record is appended. The checkpoint allows the current log files to be
+    /// deleted.
     pub(crate) fn want_checkpoint(&mut self) {
         self.log_bytes = self.limits.log_bytes_max;
     }

@@ -11,15 +11,15 @@ use crate::record::Lsn;
 use std::sync::Arc;
 
 impl ShardStore {
-    /// True if writing to the sorted store could free disk space. That is so if the memtables hold deletes after LSN
-    /// `since`, or if a checkpoint would make whole log segments obsolete.
+    /// True if a flush to the sorted store could free disk space. Either the memtables hold deletes newer than the LSN
+    /// `since`, or a checkpoint would make whole log segments obsolete.
     pub fn would_free_room(&self, since: Lsn) -> bool {
         since < self.tables().map(|table| table.last_delete).max().unwrap_or_default()
             || SEGMENT_BYTES <= self.log_bytes
     }
 
-    /// Returns a table of the deletes after LSN `since`, for [`SortedStore::write_deletes`], together with the last
-    /// durable LSN. Returns `None` if there are no such deletes.
+    /// Collects the deletes newer than the LSN `since` into a memtable for [`SortedStore::write_deletes`]. Also returns
+    /// the last LSN that is durable in the log. Returns `None` if there are no such deletes.
     ///
     /// [`SortedStore::write_deletes`]: crate::SortedStore::write_deletes
     pub fn deletes_since(&self, since: Lsn) -> Option<(Arc<FrozenMemtable>, Lsn)> {

@@ -13,9 +13,9 @@ pub const FETCHED_TOGETHER_MAX: usize = 32;
 /// How the objects will be used after [`ShardStore::prefetch`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
-    /// The objects are read.
+    /// The caller will only read the prefetched objects.
     Read,
-    /// The objects are merged with new versions or replaced, and their memory is overwritten.
+    /// The caller will overwrite the prefetched objects in memory, by merging in new versions or by replacing them.
     Write,
 }
 

@@ -24,8 +24,8 @@ pub enum ReadResult {
     Object {
         /// The encoded object.
         object: Bytes,
-        /// The LSN of the record that wrote the object; `Lsn(0)` if the object comes from the sorted store and is
-        /// therefore durable.
+        /// The LSN of the log record that wrote the object. It is `Lsn(0)` if the object was read from the sorted
+        /// store, where it is already durable.
         lsn: Lsn,
         /// True if a newer version of the object may have been lost.
         is_doubtful: bool,
@@ -45,8 +45,8 @@ pub enum ReadResult {
 #[derive(Debug)]
 pub struct MemoryHit<'a> {
     pub found: ReadResult,
-    /// The checksum and digest that are cached with the object. `None` if the result has no in-memory entry in which to
-    /// cache them.
+    /// The slots in which the object's checksum and digest are cached. `None` if the lookup was answered without a
+    /// memtable or cache entry.
     pub kept: Option<CachedChecksums<'a>>,
 }
 
@@ -80,7 +80,7 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> ReadRes
     ReadResult::of(entry.object.clone(), entry.lsn, wounds.doubt(entry.token, entry.lsn))
 }
 
-/// True if an ingestion or import in progress may add an object with this token.
+/// True if a bulk write in progress, which bypasses the log and the memtables, may add an object with this token.
 fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[(u128, u128)], token: u128) -> bool {
     ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token)) || bulk::covers(importing, token)
 }
@@ -94,8 +94,8 @@ impl ShardStore {
         found
     }
 
-    /// Looks up a key in memory like `lookup`, but does not count a miss in the statistics. For callers that do not
-    /// fall back on the sorted store.
+    /// Looks up a key in memory like `lookup`, but does not count a miss in the statistics. Use it if a miss will not
+    /// be followed by a disk read.
     #[inline]
     pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<ReadResult> {
         self.present(token, routed).map(|present| present.found)
@@ -111,7 +111,7 @@ impl ShardStore {
         }
         if let Some(known) = self.cache.get(&key) {
             self.stats.cache_hits_total += 1;
-            // A cache hit is never doubtful, because objects that may have lost a newer version are not cached.
+            // Pass `false` for `is_doubtful`: an object is never cached if a newer version of it may have been lost.
             return Some(MemoryHit {
                 found: ReadResult::of(known.object.clone(), Lsn(0), false),
                 kept: Some(CachedChecksums { sum: &known.sum, digest: &known.digest }),
@@ -151,9 +151,9 @@ impl ShardStore {
         self.checked(get, step)
     }
 
-    /// Checks that a get which reads from disk may proceed with `step`, and counts the step in the statistics. Normally
-    /// returns `step` unchanged. Redirects the get to the store thread if the runs have changed since the get began, or
-    /// if its key is being imported.
+    /// Validates the next `step` of a lookup on disk, and counts it in the statistics. Normally returns `step`
+    /// unchanged. Hands the lookup to the store thread instead if the data on disk has changed since it began, or if
+    /// its key is being imported.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
         let step = if is_stale || is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
@@ -171,9 +171,9 @@ impl ShardStore {
 
     /// Caches the result of a read from the sorted store, and returns the answer for the reader.
     ///
-    /// Read results and checkpoint completions must be handled in the order in which the store thread sent them. Any
-    /// write that the read has missed is then still in a memtable, where this function finds it. An outdated object
-    /// therefore cannot enter the cache.
+    /// The caller must handle read results and checkpoint completions in the order in which the store thread sent them.
+    /// If the key was written after the disk read, that write is then still in a memtable, where this function finds
+    /// it. An outdated object therefore cannot enter the cache.
     pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> ReadResult {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(newer) = newest(&self.active, &self.frozen, &key) {
@@ -202,9 +202,9 @@ impl ShardStore {
         ReadResult::of(object, Lsn(0), is_doubtful)
     }
 
-    /// Merges the objects in memory into a page from the sorted store: newer objects replace older ones, and keys that
-    /// only memory has are added. Pages must be handled in the order of the store's answers, as with
-    /// [`ShardStore::loaded`].
+    /// Merges the memtables into a scan page from the sorted store. Newer objects replace older ones, and keys that
+    /// exist only in the memtables are added. As with [`ShardStore::loaded`], results must be handled in the order in
+    /// which the store thread sent them.
     pub fn scanned(&self, page: Scanned) -> Scanned {
         let (covered, keyspace) = (page.covered(), page.scan.keyspace.clone());
         let mut newer: Vec<&Entry> = self.active.entries_for(&covered, keyspace.as_deref()).collect();

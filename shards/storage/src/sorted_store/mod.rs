@@ -25,14 +25,14 @@ pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 
 /// A sorted store. Its methods block, and one thread (the store thread) calls them.
 pub trait SortedStore: Send {
-    /// The object of a key, unless it is absent or removed.
+    /// Reads the object of a key. Returns `None` if the key is absent or removed.
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
-    /// Returns up to one page of the entries with tokens from `first` to `last`, inclusive. Entries with the same token
-    /// are never split across pages. The objects are included only if `whole` is true; otherwise damage in them may go
+    /// Returns one page of the entries with tokens in `first..=last`. Entries with the same token are never split
+    /// across pages. If `whole` is true, the entries include their objects. If it is false, damaged objects may go
     /// unnoticed.
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
-    /// Like [`SortedStore::scan`], but returns only entries written after the LSN `since`. Reads only the runs that may
-    /// have such entries.
+    /// Like [`SortedStore::scan`], but returns only entries written after the LSN `since`. Skips the files that hold
+    /// only older entries.
     fn scan_since(
         &self,
         first: u128,
@@ -65,9 +65,9 @@ pub trait SortedStore: Send {
     /// may be written until it ends. When it succeeds, the entries are durable, and the store's durable LSN is that of
     /// the memtable's last record. After an error the whole memtable must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
-    /// Like [`SortedStore::checkpoint`], but for objects that bypass the log. An object that is already stored is never
-    /// overwritten, because it may be newer than the incoming one. This holds even if the stored object is damaged on
-    /// disk, because the shard may still have an intact copy in memory.
+    /// Writes `table` like [`SortedStore::checkpoint`], but for objects that bypass the log. Never overwrites a stored
+    /// object, because it may be newer than the incoming one. Even a damaged stored object is kept, because the shard
+    /// may still have an intact copy in memory.
     fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
     /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
@@ -79,7 +79,8 @@ pub trait SortedStore: Send {
     }
     /// The last LSN of the last successful checkpoint; `Lsn(0)` if there was none.
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError>;
-    /// Allows the store to purge objects whose purge time ([`ScanEntry::purge_at`]) is at or before the given horizon.
+    /// Allows the store to purge deleted and expired objects up to the given time. An object qualifies if its
+    /// [`ScanEntry::purge_at`] is at or before that time.
     fn set_horizon(&mut self, _horizon: u64) {}
     /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
     /// within the little that is still free.
@@ -99,8 +100,8 @@ pub trait SortedStore: Send {
     }
 }
 
-/// Builds the key under which an object is stored: the token (16 bytes, big-endian), then the routed key. Sorting these
-/// keys bytewise gives ring order.
+/// Builds the key under which an object is stored: the token (16 bytes, big-endian), then `routed`, the key with its
+/// keyspace prefix. Sorting the results bytewise gives token order.
 pub fn stored_key(token: u128, routed: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(16 + routed.len());
     key.extend_from_slice(&token.to_be_bytes());
@@ -114,7 +115,7 @@ pub fn split_stored_key(key: &[u8]) -> Option<(u128, &[u8])> {
     Some((u128::from_be_bytes(*token), routed))
 }
 
-/// The token at the start of a stored key; missing bytes count as zero.
+/// Returns the token in the first 16 bytes of an on-disk key. A shorter key is padded with zeros.
 pub(crate) fn token_at(key: &[u8]) -> u128 {
     let mut token = [0; 16];
     let bytes = key.len().min(16);

@@ -11,8 +11,8 @@ use std::path::Path;
 /// The name of the sorted store's directory inside the shard's directory.
 pub const STORE_DIR: &str = "runs";
 
-/// The storage engine behind the [`crate::catalogue`], the index of key names. Objects are always stored in runs, so a
-/// different engine can rebuild the catalogue from them.
+/// The storage engine for the [`crate::catalogue`], the index of key names. The objects themselves are always stored in
+/// runs (SSTables). After a change of engine, the catalogue can therefore be rebuilt from them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
@@ -32,7 +32,8 @@ impl Engine {
     /// All engines of this build.
     #[cfg(not(feature = "rocksdb"))]
     pub const ALL: [Engine; 2] = [Engine::Sled, Engine::Lsm];
-    /// All engines, including those missing from this build: another build may have written a data directory.
+    /// All engines, including those not compiled into this build. They must be recognised, because another build may
+    /// have written the data directory.
     pub(crate) const KNOWN: [Engine; 3] = [Engine::Sled, Engine::Lsm, Engine::RocksDb];
 
     pub fn name(self) -> &'static str {

@@ -64,7 +64,7 @@ pub struct ScanPage {
     pub entries: Vec<ScanEntry>,
     /// Stored keys whose objects are damaged.
     pub unreadable: Vec<Vec<u8>>,
-    /// Token ranges that the scan skipped because even their keys are unreadable.
+    /// The token ranges that the scan skipped as unreadable. The keys in these ranges are unknown.
     pub gaps: Vec<Wound>,
     /// The token at which the next page begins; `None` at the end of the range.
     pub next: Option<u128>,
@@ -83,11 +83,12 @@ pub struct StoreSizes {
     pub runs_per_key: u64,
     /// True while compaction has work to do.
     pub is_compacting: bool,
-    /// How long checkpoints have waited for compaction since the store was opened.
+    /// The total time, in microseconds, that compaction backpressure has delayed checkpoints since the store was
+    /// opened.
     pub checkpoints_delayed_micros: u64,
     /// The memory used by the Bloom filters, sparse indexes and block directories of the runs (sorted files), in bytes.
     pub memory_bytes: u64,
-    /// The approximate number of stored objects whose purge time is later than the current purge horizon.
+    /// The approximate number of deleted or expiring objects on disk that cannot be purged yet.
     pub dead_objects: u64,
     /// True once the sparse index of every run (sorted file) has been loaded or built. Until then, gets search the
     /// runs' full key indexes on disk, which takes longer.

@@ -38,7 +38,7 @@ impl<D: RunDisk> BackupChain<D> {
         Ok(part.wounds)
     }
 
-    /// The objects that a restore would find, by token and routed key.
+    /// Returns the objects that a restore would find, keyed by token and by key with its keyspace prefix.
     pub fn objects(&self) -> io::Result<BTreeMap<(u128, Vec<u8>), Stored>> {
         let (mut merged, mut objects) = (Merged::new(self.runs.clone(), 0), BTreeMap::new());
         while let Some(newest) = merged.next()? {

@@ -26,24 +26,24 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
-/// An on-disk format with its own reader.
+/// An on-disk format whose decoder can be fuzzed separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// A shard's `manifest`.
+    /// A shard's `manifest` file, which records its last checkpoint and the extent of its log.
     Manifest,
-    /// A node's `identity`.
+    /// A node's `identity` file.
     Identity,
     /// A shard's `wounds` file, which lists the ranges with lost data.
     Wounds,
-    /// The footer of a run.
+    /// The footer of a run file (SSTable).
     RunFooter,
-    /// A record of a run.
+    /// One record in a run file (SSTable).
     RunRecord,
-    /// The file with the filter of a run.
+    /// The Bloom filter file of a run (SSTable).
     RunFilter,
     /// The outline file of a run (sorted file), which holds the run's sparse index.
     RunOutline,
-    /// The name of a run's file.
+    /// The file name of a run (SSTable), which encodes its age and token range.
     RunName,
     /// The header of a log segment.
     SegmentHeader,
@@ -53,7 +53,7 @@ pub enum Format {
     CatalogueName,
     /// The header of a catalogue (a shard's index of key names).
     CatalogueHeader,
-    /// The file with the bytes of superseded records in each run.
+    /// The compaction statistics file, which says how many bytes of each run (SSTable) have been overwritten.
     Replaced,
 }
 
@@ -74,7 +74,7 @@ impl Format {
         Format::Replaced,
     ];
 
-    /// A valid sample, with a value in every field.
+    /// Returns a valid encoded sample of this format, with a value in every field.
     pub fn sample(self) -> Vec<u8> {
         match self {
             Format::Manifest => manifest::FILE.format.encode(&sample_manifest()),
@@ -127,7 +127,8 @@ impl Format {
         }
     }
 
-    /// Decodes `bytes` and encodes the result again; `None` if they are rejected.
+    /// Decodes `bytes` in this format and encodes the result again, for round-trip tests. Returns `None` if decoding
+    /// fails.
     pub fn read(self, bytes: &[u8]) -> Option<Vec<u8>> {
         match self {
             Format::Manifest => reread::<Manifest>(manifest::FILE.format, bytes),
@@ -237,7 +238,7 @@ pub fn segment_around(payload: &[u8], records: u8) -> Vec<u8> {
     segment
 }
 
-/// Writes valid checksums into `batch`, whatever its content.
+/// Writes valid checksums into the log batch `batch`, even if its content is malformed.
 fn seal_whatever(salt: u64, first_lsn: Lsn, records: usize, batch: &mut [u8]) {
     let (head, bodies) = batch.split_at_mut(BATCH_HEADER_BYTES + RECORD_HEAD_BYTES * records);
     let (mut lsn, mut rest) = (first_lsn, &*bodies);

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One object or removal, and whether it is damaged.
+/// An entry of the in-memory test store: an object or a tombstone, with a flag that simulates damage.
 #[derive(Clone, Debug)]
 struct Kept {
     object: Option<Bytes>,
@@ -30,7 +30,7 @@ impl Kept {
     }
 }
 
-/// The simulated disk: entries that survive a power cut, and unflushed ones that may survive.
+/// The simulated disk. It holds the durable entries, and the unflushed entries that a power cut may lose.
 #[derive(Clone, Debug, Default)]
 struct Platter {
     durable: BTreeMap<Vec<u8>, Kept>,
@@ -86,7 +86,7 @@ impl MemorySortedStore {
         drop(platter);
         self.seen = left.durable.clone();
         self.filter = Mutex::default();
-        // A flush that began before the crash must not affect the new state.
+        // Use a new `Arc`, so that a flush that began before the crash cannot change the state after it.
         self.platter = Arc::new(Mutex::new(left));
     }
 
@@ -246,7 +246,7 @@ impl SortedStore for MemorySortedStore {
         Ok(self.platter().upto)
     }
 
-    /// Purges immediately the objects that compaction would drop.
+    /// Immediately purges the deleted and expired objects that compaction could drop at the time `horizon`.
     fn set_horizon(&mut self, horizon: u64) {
         let stays = |_: &Vec<u8>, kept: &mut Kept| !(1..=horizon).contains(&kept.purge_at());
         self.horizon = horizon;

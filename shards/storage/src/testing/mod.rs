@@ -27,7 +27,8 @@ pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Ls
     Arc::new(FrozenMemtable::new(table, upto, 0, None))
 }
 
-/// The shortest object whose purge time is `time`: a version vector with one entry, and no siblings.
+/// Returns the shortest encoded object that can be purged from `time` on. It has a version vector with one entry, and
+/// no values.
 pub const fn purged_at(time: u64) -> [u8; 24] {
     let [t0, t1, t2, t3, t4, t5, t6, t7] = time.to_le_bytes();
     [1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, t0, t1, t2, t3, t4, t5, t6, t7]

@@ -23,7 +23,8 @@ const BATCH_MAGIC: u32 = u32::from_le_bytes(*b"RBAT");
 pub(crate) const BATCH_HEADER_BYTES: usize = 32;
 /// The size of one record header in a batch's directory, in bytes.
 pub(crate) const RECORD_HEAD_BYTES: usize = 32;
-/// The number of leading bytes of a record header that the record's checksum covers.
+/// How many bytes at the start of a log record's header are covered by the record's checksum. The rest is the checksum
+/// itself.
 pub(crate) const HEAD_CHECKED_BYTES: usize = RECORD_HEAD_BYTES - 4;
 const KIND_OBJECT: u8 = 1;
 const KIND_HLC_BOUND: u8 = 2;
@@ -40,8 +41,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) salt: u64,
     /// The preallocated length of the segment, in bytes; a shorter file has been truncated.
     pub(crate) bytes: u64,
-    /// True if the writer abandoned earlier segments before it began this one. The records of this segment then replace
-    /// any records with the same LSNs in those segments.
+    /// True if the writer started this log segment after abandoning earlier ones on an error. Where LSNs overlap, the
+    /// records in this segment replace those in the abandoned ones.
     pub(crate) replaces: bool,
     /// True if the file is a recycled log segment. The new batches are then followed by one page of zeros, and after
     /// that by stale data from the file's earlier use.
@@ -228,12 +229,12 @@ impl RecordHead {
         }
     }
 
-    /// True if the log record writes or removes a key, rather than storing a bound for the clock.
+    /// True if the log record writes or removes a key. False if it stores an upper bound for the hybrid logical clock.
     pub(crate) fn has_key(&self) -> bool {
         matches!(self.kind, KIND_OBJECT | KIND_REMOVED)
     }
 
-    /// Verifies the checksums of key and object.
+    /// Verifies the checksums of a log record's key and object.
     fn check(&self, salt: u64, lsn: Lsn, place: &[u8], body: &[u8], is_checked: bool) -> Result<(), String> {
         if self.routed_bytes > ROUTED_BYTES_MAX || self.object_bytes > OBJECT_BYTES_MAX {
             return Err(format!(

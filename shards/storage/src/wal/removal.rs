@@ -67,8 +67,8 @@ impl<D: Disk> WalWriter<D> {
         Ok(false)
     }
 
-    /// Returns the first LSN of the oldest log segment that `remove_before(lsn)` would keep, or `None` if it would keep
-    /// none.
+    /// Predicts where the log would begin after `remove_before(lsn)`. Returns the first LSN of the oldest remaining
+    /// segment, or `None` if no segment would remain.
     pub fn first_segment_after(&self, lsn: Lsn) -> Option<Lsn> {
         self.position.segments.get(self.removable_before(lsn)).map(|id| id.first)
     }

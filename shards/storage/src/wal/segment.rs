@@ -11,17 +11,17 @@ use crate::limits::PAGE_BYTES;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::{LogRecord, Lsn};
 
-/// The state of a segment after its last good batch.
+/// Describes what follows the last valid batch of records in a log segment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SegmentEnd {
     Clean,
-    /// The remaining data is not a valid batch.
+    /// The segment ends in invalid data with no valid batch after it, as after a torn write.
     Torn {
         /// The byte offset of the invalid data in the segment.
         offset: u64,
         what: String,
     },
-    /// A valid batch follows a damaged part.
+    /// The segment is corrupt in the middle: invalid data is followed by a valid batch.
     Damaged {
         /// The byte offset of the damage in the segment.
         offset: u64,
@@ -54,7 +54,7 @@ impl<'a> SegmentReader<'a> {
         self.next_lsn
     }
 
-    /// The offset after the last good batch.
+    /// The byte offset in the log segment just after the last valid batch read so far.
     pub(crate) fn offset(&self) -> usize {
         self.offset
     }
@@ -117,7 +117,8 @@ impl<'a> SegmentReader<'a> {
             return SegmentEnd::Clean;
         }
         let (what, offset) = (self.fault.clone().unwrap_or_default(), self.offset as u64);
-        // Do not count a partly damaged batch at the current position as a later batch: it may be the torn final write.
+        // Ignore the batch that just failed to decode, even if its header is valid. It may be the torn final write, so
+        // it does not prove that the log continues.
         let is_later = |&(at, header): &(usize, BatchHeader)| at != self.offset || header.first_lsn != self.next_lsn;
         match self.later_batches().into_iter().find(is_later) {
             Some((later, _)) => {

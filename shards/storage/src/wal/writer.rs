@@ -24,8 +24,8 @@ use crate::limits::{AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, PAGE_BYTES, WalLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 
-/// The state that a writer needs to continue a log. Recovery produces it, and the writer may use it with a different
-/// `Disk`.
+/// The state that a writer needs to continue a write-ahead log. Recovery produces it. The writer need not use the same
+/// `Disk` value as recovery did.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WalPosition {
     /// The shard that the segments belong to.
@@ -85,8 +85,8 @@ pub struct WalWriter<D: Disk> {
     pub(super) limits: WalLimits,
     pub(super) position: WalPosition,
     pub(super) open: Option<OpenSegment<D::File>>,
-    /// The log segments of standard length that this writer has filled without errors. Only such a segment can be kept
-    /// as a spare for reuse once it is obsolete.
+    /// The log segments that can be recycled once they are obsolete. A segment qualifies if it has the standard length,
+    /// and this writer has filled it without errors.
     pub(super) filled: Vec<SegmentId>,
     /// True if a spare segment durably exists at [`SPARE_PATH`].
     pub(super) has_spare: bool,
