@@ -17,7 +17,7 @@ pub struct Instant(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     pub instant: Instant,
-    /// The wall clock: Unix time in units of 15 ns. It may jump in either direction.
+    /// The wall clock: Unix time in units of 2^-16 ms (about 15 ns). It may jump forwards or backwards.
     pub wall: Hlc,
 }
 

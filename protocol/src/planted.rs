@@ -38,30 +38,29 @@ pub enum Planted {
     /// Planted bug: data fetched by repair count as stored before they are durable. As a result, other nodes delete
     /// their hints too early, and a range with lost data counts as repaired too early.
     PulledBeforeSync,
-    /// Planted bug: objects that repair copies in bulk count as stored before the store has written them.
+    /// Planted bug: repair treats bulk-imported objects as stored before the store has written them.
     FilledBeforeStored,
     /// Planted bug: during a ring change, a request needs a quorum only in the current ring, not also in the next one.
     NextRingIgnored,
-    /// Planted bug: a new replica counts as having all its data, although it has copied them from a replica that was
-    /// itself missing data.
+    /// Planted bug: a new replica is considered complete after copying from a replica that was itself missing data.
     WoundedSourceCounts,
     /// Planted bug: a ring change switches to the new ring before the new replicas have received their data.
     RingReplacedEarly,
     /// Planted bug: a keeper (a member that votes on topology changes) accepts a ballot that it has promised to refuse.
     KeeperForgetsItsPromise,
-    /// Planted bug: a member breaks its promise in a topology recovery. It has agreed to continue without the voting
-    /// members that were declared lost, but it still votes with them on topology changes.
+    /// Planted bug: a member promises to continue without the voters that were declared lost, but still votes with them
+    /// on topology changes.
     LostKeepersDecide,
     /// Planted bug: the proposer of a topology change ignores proposals that were accepted earlier.
     ProposerIgnoresOthers,
     /// Planted bug: a replica that has lost data in a range does not send the range's remaining objects to other
     /// replicas.
     WoundedGivesNothing,
-    /// Planted bug: a fallback node keeps its actor ID (writer identity) after it has delivered and deleted its hints.
-    /// Its new writes then wrongly appear to supersede the versions in those hints.
+    /// Planted bug: a node that stores hints keeps its writer ID after it has delivered and deleted them. Its new
+    /// writes then wrongly appear to supersede the versions in those hints.
     FallbackForgetsItsDots,
-    /// Planted bug: a read shares the answer of an earlier read, although that earlier read asked the replicas before
-    /// the new one arrived.
+    /// Planted bug: a read is coalesced with an earlier read that had already queried the replicas, so it can return
+    /// stale data.
     ReadJoinsLate,
     /// Planted bug: repair overwrites local objects instead of merging the fetched ones into them.
     PullOverwrites,
@@ -71,8 +70,8 @@ pub enum Planted {
     /// Planted bug: a replica lets others repair incrementally from a position in its log, although it has since
     /// received a bulk copy. Bulk-copied objects bypass the log, so the incremental repair misses them.
     CursorOutlivesFill,
-    /// Planted bug: a register's coordinator keeps its cached record after using it to skip the prepare phase. It can
-    /// then skip that phase again with the same, outdated ballot.
+    /// Planted bug: a register's coordinator uses the same cached state twice to skip the Paxos prepare phase. The
+    /// second time, its ballot is outdated.
     BallotTwice,
     /// Planted bug: a register is written under an arbitrary ballot without a prepare phase.
     NotAskedFirst,
@@ -84,8 +83,8 @@ pub enum Planted {
     /// Planted bug: a read-modify-write edit of a register is applied again in the next Paxos attempt, although the
     /// previous attempt has already applied it.
     EditMadeTwice,
-    /// Planted bug: when several register changes share a Paxos attempt, all but the first are answered before a
-    /// majority has accepted them.
+    /// Planted bug: when several changes of a register are batched into one Paxos round, only the first waits for a
+    /// majority. The others are answered early.
     ToldBeforeMajority,
     /// Planted bug: the commands of a Redis connection on one key are sent without waiting for each other, so they can
     /// be reordered.
@@ -109,8 +108,7 @@ pub enum Planted {
     PromiseBeforeDurable,
     /// Planted bug: repair overwrites a register's record although the replica has promised a higher ballot.
     CopyBreaksPromise,
-    /// Planted bug: repair treats a register record that it has fetched as merged, although the local replica refused
-    /// to store it.
+    /// Planted bug: repair reports a fetched register as merged, although the local replica refused to store it.
     RefusedCopyCounts,
     /// Planted bug: reads return expired values.
     ExpiredIsServed,
@@ -118,40 +116,42 @@ pub enum Planted {
     ExpiresEarly,
     /// Planted bug: a coordinator reports an expired register as absent before the replicas have agreed on the expiry.
     ExpiryNotAgreed,
-    /// Planted bug: a deleted object is purged too early, in the first cluster-wide round of tombstone expiry after its
-    /// deletion.
+    /// Planted bug: a tombstone is purged too early, in the first cluster-wide garbage collection round after the
+    /// delete.
     GoneAtFirstSweep,
     /// Planted bug: deleted objects are purged while a member still holds hints.
     HintsHoldUpNoSweep,
-    /// Planted bug: a data loss makes deleted objects reappear on a replica, and repair keeps these objects although
-    /// the other replicas have purged them.
+    /// Planted bug: repair keeps deleted objects that a data loss has resurrected on one replica, although the other
+    /// replicas have purged them.
     DoubtIgnored,
     /// Planted bug: a node without any credentials can join the cluster.
     StrangerAdmitted,
     /// Planted bug: passwords and the keys of certificate authorities are sent to a member that was removed.
     SecretsTold,
-    /// Planted bug: the hybrid clock's upper bound is always set only 400 ms ahead, even if the disk takes longer than
-    /// that to persist it.
+    /// Planted bug: the persisted upper bound on the hybrid clock ignores a slow disk. It is always set 400 ms ahead,
+    /// even if writing it takes longer.
     BoundIgnoresSlowDisk,
     /// Planted bug: a node that reaches too few replicas for a quorum does not report that.
     MissingQuorumUnreported,
     /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
-    /// Planted bug: a shard treats a watch client as up to date, although the client's resume position is from before a
-    /// restart, a data loss or a topology change.
+    /// Planted bug: a shard lets a watch resume from a position that predates a restart, a data loss or a topology
+    /// change. The client wrongly counts as up to date.
     TailOutlivesRestart,
     /// Planted bug: a watch client reads a changed key at any replica, instead of the replica that sent the
     /// notification.
     GetAnywhere,
-    /// Planted bug: a read for a watch skips the write-back, and so returns versions that only a minority may hold.
+    /// Planted bug: a read on behalf of a watch does not write its result back to a majority. It can return versions
+    /// that only a minority of replicas hold.
     NoWriteBack,
-    /// Planted bug: the write-back after a quorum read treats the read's replies as write acknowledgements.
+    /// Planted bug: when a quorum read writes its result back to the replicas, their earlier read replies count as
+    /// write acknowledgements.
     WriteBackCountsReads,
     /// Planted bug: a watch client reports a key as up to date (`Current`) on invalid evidence: replies from different
     /// topology epochs, or replies sent while keys were moving between nodes.
     CurrentAcrossEpochs,
-    /// Planted bug: a shard treats a change feed as up to date, although the feed's resume position is from before a
-    /// restart, a data loss or a ring change.
+    /// Planted bug: a shard lets a change feed resume from a position that predates a restart, a data loss or a ring
+    /// change. The feed wrongly counts as up to date.
     FeedTailOutlivesRestart,
     /// Planted bug: a store scan for a change feed skips objects that have no log record, such as those that repair has
     /// copied in bulk.
@@ -162,13 +162,14 @@ pub enum Planted {
     /// Planted bug: a change feed's client advances its cursor past change notifications before it has read the changed
     /// keys.
     CursorBeforeEvents,
-    /// Planted bug: a feed's cursor omits the separate resume times of members that lag behind.
+    /// Planted bug: a change feed's cursor keeps one resume time for all nodes, and omits the earlier times of lagging
+    /// nodes.
     CursorForgetsAbsent,
     /// Planted bug: a shard resumes a change feed from a cursor that is too old. The feed can miss deletions whose
     /// tombstones have been purged since.
     NoReset,
-    /// Planted bug: a change feed's resume time is taken from the wall clock, even if that is later than the hybrid
-    /// clock's upper bound on disk.
+    /// Planted bug: a change feed takes its resume time from the wall clock. That time may exceed the persisted upper
+    /// bound on the shard's timestamps.
     WatermarkNotDurable,
 }
 

@@ -55,7 +55,7 @@ impl PeerRequest {
     }
 }
 
-/// A read of one local object that is in progress for a coordinator on another node.
+/// A replica read in progress: loads one object for a coordinator on another node.
 #[derive(Debug)]
 pub(crate) struct ServeFetch {
     question: PeerRequest,
@@ -131,21 +131,20 @@ impl ServeFetch {
 enum MergeSource {
     /// The coordinator of a write, which waits for an acknowledgement.
     Peer(PeerRequest),
-    /// An anti-entropy pull that this shard runs.
+    /// The object was fetched by an anti-entropy repair session of this shard.
     Pull(PulledBy),
-    /// A read repair of the local copy. If the merge fails, the whole replica group is pulled.
+    /// The object comes from a read repair. If the merge fails, anti-entropy repair runs for the whole replica group.
     ReadRepair(Option<ReplicaGroup>),
-    /// The object is the result of a read that this shard coordinates for a watch, and is being written back to the
-    /// replicas.
+    /// This shard has read the object on behalf of a watch, and is writing it back to the replicas.
     WriteBack(Ticket),
 }
 
-/// Identifies the repair pull that fetched an object.
+/// Identifies the anti-entropy repair session that fetched an object.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PulledBy {
     pub(crate) ticket: Ticket,
-    /// True if incremental repair should already have delivered this object. If merging it still changes the store,
-    /// that is counted as a cursor miss in the statistics.
+    /// True if incremental repair should already have delivered this object. If the merge still changes the store, the
+    /// `cursor_misses` counter is incremented.
     pub(crate) is_covered: bool,
 }
 
@@ -159,8 +158,8 @@ pub(crate) struct Merge {
     group: ReplicaGroup,
 }
 
-/// Merges a write that a coordinator has sent to this replica into the local store. The second element of `object` may
-/// supply the key's stored object, to save a load.
+/// Handles a replicated write from a coordinator, by merging it into the local store. The second element of `object` is
+/// the key's stored object, if the caller already has it; this saves a load.
 pub(crate) fn replicate(
     question: PeerRequest,
     key: ObjectKey,
@@ -183,8 +182,8 @@ pub(crate) fn absorb(
     merge(merge_source, key, (object, None), operations, cx);
 }
 
-/// Merges into the local store an object that a read writes back to its replicas. The write-back operation `ticket` is
-/// notified when the result is durable.
+/// Merges the result of a read into the local store, as part of writing it back to the replicas. Notifies the operation
+/// `ticket` when the result is durable.
 pub(crate) fn merge_for_write_back(
     ticket: Ticket,
     key: ObjectKey,
@@ -249,7 +248,7 @@ fn admit(
 }
 
 impl MergeSource {
-    /// Reports the merge's outcome to the object's origin: the object is durable, or was refused.
+    /// Tells the requester of the merge whether the object is durable or was refused.
     fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
             MergeSource::Peer(question) => question.reply(outcome, cx),
@@ -281,7 +280,7 @@ impl Merge {
         mut current: Option<&mut LoadResult>,
         cx: &mut Context<'_>,
     ) -> Progress {
-        // During the load the keyspace may have been dropped, or its N may have changed.
+        // While the key was being loaded, its keyspace may have been dropped or given another replication factor.
         let Some(group) = cx.state.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
         self.group = group;
         if let MergeSource::Peer(question) = self.merge_source
@@ -294,8 +293,8 @@ impl Merge {
         }
         let (merged, lsn_known) = match current.as_deref() {
             Some(LoadResult::Unreadable) => return self.refuse(Refusal::Unreadable, cx),
-            // The local copy is lost, so refuse: an acknowledgement would claim that the key's earlier versions are
-            // stored here too.
+            // Refuse the write, because the local copy is lost. An acknowledgement would imply that this replica also
+            // has the key's earlier versions.
             Some(LoadResult::Lost) if matches!(self.merge_source, MergeSource::Peer(_) | MergeSource::WriteBack(_)) => {
                 return self.refuse(Refusal::Unreadable, cx);
             }
@@ -334,8 +333,8 @@ impl Merge {
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
-    /// Queues a new Paxos round for a register whose received copy could not be merged. If a repair pull fetched that
-    /// copy, the pull is notified after the round.
+    /// Queues a new Paxos round for a register, because another replica's copy could not be merged. If a repair session
+    /// fetched that copy, it is notified after the round.
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),

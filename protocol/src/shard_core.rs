@@ -193,8 +193,8 @@ impl ShardCore {
         &mut self.state
     }
 
-    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. That time is at most a millisecond
-    /// after the earliest deadline of any operation. It is too early only if it comes from an operation that has since
+    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. It is at most a millisecond later
+    /// than the earliest deadline of any operation. It can be earlier only if the operation that set it has since
     /// ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
@@ -262,9 +262,9 @@ impl ShardCore {
         self.state.repair.incomplete.count()
     }
 
-    /// True if this shard is ready for the next round of tombstone expiry (sweep). Among other conditions, it must hold
-    /// no hints and no keys of dropped keyspaces. All operations started before the last change of the cluster view
-    /// must also have ended.
+    /// True if this shard is ready for the next round of tombstone garbage collection. It must be fully repaired, and
+    /// hold no hints and no keys of dropped keyspaces. All operations started before the last topology change must have
+    /// ended.
     pub fn is_settled(&self) -> bool {
         let repair = &self.state.repair;
         let is_done = || !repair.begun_before.iter().any(|ticket| self.operations.has(*ticket));
@@ -281,13 +281,13 @@ impl ShardCore {
         self.state.repair.wounded()
     }
 
-    /// True if this shard lacks nothing that other replicas may have, and votes on all its registers.
+    /// True if this shard has no unrepaired data loss, and none of its Paxos voting is suspended.
     pub fn is_whole(&self) -> bool {
         self.state.repair.is_whole()
     }
 
-    /// The ranges that were repaired since the start from replicas that also lacked data. Writes in these ranges may be
-    /// lost.
+    /// Returns the ranges that may still lack writes after repair, because the source replica had lost data too. Covers
+    /// the repairs since startup.
     pub fn healed_uncertainly(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
         self.state.repair.wounds.uncertain()
     }
@@ -350,7 +350,7 @@ impl ShardCore {
     }
 }
 
-/// Processes the results that operations of this shard have queued for each other during the event.
+/// Finishes the current event by delivering the results that this shard's operations have queued for each other.
 fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     register::finish_event(operations, cx);
     while key_list::finish_event(operations, cx) {
@@ -505,7 +505,7 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
         PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {
             let view = &cx.state.view;
-            // If the peer is itself a replica of the group, its data are regular copies and not hints.
+            // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
             let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
             if view.has(group) && view.is_replica(group) && is_hint {
                 cx.state.repair.rounds.offered(group, peer.node);
@@ -515,8 +515,8 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
             let shards = cx.state.reach.shards(peer.node);
             shards.into_iter().for_each(|shards| cx.state.repair.rounds.missed_from(peer, shards, cx.now.instant));
         }
-        // Accept the hint confirmation only from the current epoch, because in another epoch the group may have
-        // different replicas.
+        // Accept a replica's acknowledgement of hints only from the current topology epoch. In another epoch, the group
+        // may have different replicas.
         PeerMessage::HintsTaken { group, mark } if epoch == cx.state.view.epoch => {
             hints::handed_over(peer.node, group, mark, operations, cx);
         }

@@ -31,8 +31,8 @@ impl<T> Slab<T> {
     /// starts if the slab's tickets (handles) are sent to other nodes. Otherwise a peer's late answer to a request from
     /// before a restart could match a new ticket.
     pub fn new(salt: u64) -> Slab<T> {
-        // Salts may be close together, for example if they are timestamps. The multiplication spreads them out, so that
-        // two process starts use different generations.
+        // Scramble the salt by multiplication. Salts may be close together, as timestamps are, but each process start
+        // must use different generations.
         let generation_first = (salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32;
         Slab { places: Vec::new(), vacant: Vec::new(), generation_first }
     }

@@ -16,21 +16,22 @@ pub struct Stats {
     pub late_answers: u64,
     /// Reads that asked further replicas because the first were slow.
     pub read_hedges: u64,
-    /// Slow reads that were not hedged to further replicas, because too many other reads had been hedged.
+    /// Slow reads that skipped their hedged request to another replica, because too many reads had been hedged already.
     pub read_hedges_saved: u64,
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     pub read_mismatches: u64,
     /// Changed keys reported to watching clients in replies to `CHANGES` requests.
     pub watch_notifications: u64,
-    /// Watch (`CHANGES`) requests for which all watched keys were loaded from the store, because the request could not
-    /// resume from the shard's buffer of recent writes.
+    /// Watch (`CHANGES`) requests that could not resume from the shard's buffer of recent writes, and so loaded all
+    /// watched keys from the store.
     pub watch_listings: u64,
     /// Watch (`CHANGES`) requests that were refused because the shard had reached its limit on watches.
     pub watches_refused: u64,
-    /// Gets issued for watches. They are also counted in `gets`.
+    /// The number of get requests made on behalf of watches. They are also counted in `gets`.
     pub watch_gets: u64,
-    /// Gets issued for watches that wrote their result back to the replicas. Gets of registers are not counted.
+    /// The number of reads on behalf of watches that wrote their result back to the replicas. Excludes reads of
+    /// registers.
     pub watch_write_backs: u64,
     /// Change feed requests that were refused because their cursor had expired.
     pub feed_resets: u64,
@@ -87,7 +88,7 @@ pub struct Stats {
     pub repair_moved_bytes: u64,
     /// Objects received from other replicas for repair.
     pub repair_objects: u64,
-    /// Comparisons that an operator has asked for and that were not made, because the other replica was unreachable.
+    /// Operator-requested replica comparisons that were skipped because the other replica was unreachable.
     pub comparisons_missed: u64,
     /// Virtual nodes that were repaired after a loss of data.
     pub vnodes_healed: u64,
@@ -115,17 +116,17 @@ pub struct Stats {
     /// Gauge: the number of repair pairs. A pair consists of a replica group of this shard and one other replica of
     /// that group.
     pub pairs: u64,
-    /// Gauge: repair pairs (a replica group and one other replica) that have a cursor, and so can be repaired
-    /// incrementally.
+    /// Gauge: the number of (replica group, other replica) pairs that can be repaired incrementally, from a saved log
+    /// position.
     pub pairs_with_cursor: u64,
-    /// Gauge: repair pairs (a replica group and one other replica) that have not been compared since startup, or since
-    /// either side was last unreachable.
+    /// Gauge: the number of (replica group, other replica) pairs that await repair. They have not been compared since
+    /// startup, or since either side was last unreachable.
     pub pairs_behind: u64,
     /// Gauge: repair pairs (a replica group and one other replica) whose comparison is postponed, because the other
     /// replica is unreachable. They are also counted in `pairs_behind`.
     pub pairs_put_off: u64,
-    /// Gauge: repair pairs (a replica group and one other replica) with a pending comparison that an operator has
-    /// requested.
+    /// Gauge: the number of (replica group, other replica) pairs still waiting for a comparison requested by an
+    /// operator.
     pub pairs_asked: u64,
     /// Gauge: client requests that have not been answered yet.
     pub in_flight: u64,

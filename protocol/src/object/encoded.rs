@@ -15,9 +15,10 @@ use crate::encoding::{DecodeError, Field, ObjectDecodeError, Reader};
 use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MAX, OBJECT_BYTES_MAX, SIBLINGS_STORED_MAX};
 use crate::register::record::{self, RegisterRecord};
 
-/// Returns the earliest time at which a deleted or expired object can be purged, given its encoded bytes. Returns
-/// `None` if the object has a value that never expires. The actual purge waits until the cluster has verified that no
-/// node holds anything older than the returned time.
+/// Returns the earliest time at which the encoded `object` can be purged as deleted or expired. Returns `None` if it
+/// has a value that never expires.
+///
+/// The purge itself waits until the cluster has verified that no node holds anything older than this time.
 pub fn purge_at(object: &[u8]) -> Option<Hlc> {
     let is_object = matches!(object, [VERSION | record::LAYOUT, 0, ..]);
     let is_whole = is_object && HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
@@ -25,8 +26,8 @@ pub fn purge_at(object: &[u8]) -> Option<Hlc> {
     if !is_whole || siblings_of(object).any(is_for_ever) {
         return None;
     }
-    // Add the maximum clock skew to the expiry time, because sweeps (rounds of tombstone expiry) use hybrid clocks,
-    // which may be ahead of the wall clocks that decide expiry.
+    // Add the maximum clock skew to the expiry time. Values expire by the wall clock, but tombstones are purged by
+    // hybrid logical clocks, which may run ahead of it.
     let expiry = siblings_of(object).filter_map(|sibling| sibling.kind.expires_at()).max();
     let expired = expiry.and_then(|expiry| expiry.expiry_after(CLOCK_SKEW_MAX)).max(expiry);
     Some(touched(object)).max(expired)
@@ -182,7 +183,8 @@ impl EncodedObject {
         self.vector().entries().map(|(_, hlc)| hlc).max().unwrap_or_default()
     }
 
-    /// An upper bound for the time of the last change. For a register it is the time of its last ballot.
+    /// Returns an upper bound on the time of the object's last change. For a register (a Paxos-replicated key), this is
+    /// the timestamp of its highest ballot.
     pub fn touched(&self) -> Hlc {
         touched(&self.0)
     }

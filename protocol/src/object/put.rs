@@ -51,8 +51,8 @@ impl EncodedObject {
     }
 }
 
-/// Applies a put under last-write-wins. The new version vector has a single entry, for the winning write. No more are
-/// needed, because all other writes are ordered before the winner by their timestamps.
+/// Applies a put under last-write-wins. The new version vector holds only the winning write. That is enough, because
+/// the timestamps already order all other writes before it.
 fn put_lww(
     current: Option<&EncodedObject>,
     sibling: Sibling<'_>,
@@ -88,7 +88,8 @@ fn put_siblings(
         .into_iter()
         .flat_map(|current| current.siblings())
         .filter(move |kept| !context.covers(kept.dot) && kept.dot != sibling.dot && !is_over(kept));
-    // Insert the new sibling in dot order. It normally comes last, unless the clock has failed.
+    // Insert the new sibling so that the siblings stay sorted by dot (timestamp and writer). It sorts last unless the
+    // clock has misbehaved.
     let earlier = kept.clone().take_while(move |kept| kept.dot < sibling.dot);
     let later = kept.skip_while(move |kept| kept.dot < sibling.dot);
     let siblings = earlier.chain(core::iter::once(sibling)).chain(later);

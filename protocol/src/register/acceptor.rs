@@ -23,7 +23,7 @@ use crate::wire::reply::Refusal;
 /// A Paxos request from a register's coordinator to a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Ask {
-    /// Asks for the stored record (`is_whole`), or only for its accepted ballot.
+    /// Reads the register: its full stored state if `is_whole` is true, otherwise only its accepted ballot.
     Read { is_whole: bool },
     /// Asks for a promise to accept nothing below this ballot, and for the stored record.
     Prepare(Ballot),
@@ -34,7 +34,7 @@ pub(crate) enum Ask {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Asker {
     Peer(PeerRequest),
-    /// The request comes from the coordinator on this same shard. Holds the request's ticket (operation ID) and epoch.
+    /// The coordinator runs on this same shard. The fields are its operation ID and its topology epoch.
     Own(Ticket, u64),
 }
 
@@ -162,8 +162,8 @@ impl Voting {
     }
 }
 
-/// Returns the register's stored object, if there is one, and its log sequence number. The outer `None` means that the
-/// object is unreadable or is not a register.
+/// Extracts a register's stored object and log sequence number from a load result. The inner `Option` is `None` if
+/// nothing is stored. The outer one is `None` if the object is unreadable or is not a register.
 fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
     match current {
         None | Some(LoadResult::Nothing) => Some((None, Lsn(0))),

@@ -1,11 +1,11 @@
-//! Edits: read-modify-write changes of a register, which the coordinator computes from the register's current content.
+//! Edits: read-modify-write operations on a register (a Paxos-replicated key).
 //!
-//! An edit exists only inside its coordinator. The other replicas receive the resulting record, so a new kind of edit
-//! needs no message format.
+//! Only the coordinator runs an edit. The other replicas receive the resulting state, so a new kind of edit needs no
+//! message format.
 //!
-//! A retried edit must not be applied twice. So the record remembers, for each coordinator, the ballot under which its
-//! latest edits were applied. The coordinator keeps the edits' answers for each ballot that it has tried, and replies
-//! with those of the ballot that took effect.
+//! A retried edit must not be applied twice. So for each coordinator, the register stores the ballot under which its
+//! latest edits were applied. The coordinator keeps the edits' answers for each ballot that it has tried. It replies
+//! with the answers of the ballot that took effect.
 
 use core::cmp::Ordering;
 use core::fmt::Debug;
@@ -19,9 +19,9 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
-/// Stands for "never" as the time at which a coordinator's edits last wrote the register. A register's record stores
-/// that time for each coordinator, in the field `Remembered::sum`. Zero cannot mean "never", because coordinators that
-/// do not record write times store zero.
+/// The sentinel for "this coordinator has never written the register". It is stored in `Remembered::sum`, which
+/// otherwise holds the time of the coordinator's last read-modify-write update. Zero is unavailable as a sentinel,
+/// because coordinators that do not track write times store zero.
 const NEVER_WRITTEN: i64 = -1;
 
 /// The content of a register, as an edit receives and returns it.
@@ -31,18 +31,18 @@ pub struct Held {
     pub value: Option<Bytes>,
     /// When the value expires, in whole milliseconds. `None` means that it never expires.
     pub expires_at: Option<Hlc>,
-    /// The version of the value, or the default ballot if there is no value. An edit cannot change the version: this
-    /// field is ignored in the content that the edit returns.
+    /// The version of the value, or the default ballot if there is no value. Read-only: changes that an edit makes to
+    /// this field are ignored.
     ///
-    /// An edit may compare the version with one that a get has returned. An edit must not put the version in its
-    /// answer, because a value that is overwritten in the same Paxos attempt is reported with a different version.
+    /// An edit may compare this version with one that a get has returned, but must not include it in its answer. If the
+    /// value is overwritten within the same Paxos round, clients are given a different version for it.
     pub version: Ballot,
-    /// A number that changes with each write of the register; see [`RegisterRecord::write_trace`]. It lets an edit
-    /// detect that an absent value was set and deleted in the meantime. While the register has a value, this field is 0
-    /// and the more precise `version` detects writes. An edit cannot change this field.
+    /// A number that changes with each write of the register; see [`RegisterRecord::write_trace`]. It reveals that an
+    /// absent value was set and deleted again (the ABA problem). While the register has a value, this field is 0; use
+    /// the more precise `version` then. Read-only for edits.
     pub write_trace: u64,
-    /// An edit sets this flag so that it counts as a write even though it returns the register's content unchanged. An
-    /// example is an edit that sets a value and then deletes it.
+    /// Set this flag to make an edit count as a write even if the register's content is unchanged. For example, an edit
+    /// may set a value and then delete it.
     pub is_written: bool,
 }
 
@@ -79,30 +79,34 @@ pub(crate) struct Edited {
     pub(crate) is_written: bool,
 }
 
-/// Identifies a batch of edits across retries, by the ballot of its first attempt.
+/// The ID of a batch of read-modify-write operations on a register. It is the Paxos ballot of the first attempt, and
+/// stays the same across retries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct EditId(pub(crate) Ballot);
 
 impl EditId {
-    /// Returns the client ID that stands for this batch's coordinator in a register's record, which remembers the last
-    /// change of each client. The ID is a hash of the coordinator's actor ID, so that it is distributed like the random
+    /// Returns a pseudo client ID for this batch's coordinator. A register detects retries per client ID, so the
+    /// coordinator needs one too. The ID is a hash of the coordinator's actor ID, and so is distributed like the random
     /// IDs of real clients.
     fn editor(self) -> u64 {
         xxh3_64_with_seed(b"edits", self.0.dot.actor.to_u64())
     }
 
-    /// The sequence number of this batch of edits. Each later batch of the same coordinator has a higher number.
+    /// The sequence number of this batch of read-modify-write operations. It increases with each batch from the same
+    /// coordinator.
     fn number(self) -> u64 {
         self.0.dot.hlc.0
     }
 }
 
 impl RegisterRecord {
-    /// The ballot under which the batch of edits `id` was applied; `None` if it was not applied.
+    /// Checks whether the read-modify-write batch `id` was already applied to the register. Returns the ballot under
+    /// which it was applied, or `None` if it was not.
     pub(crate) fn find_edit(&self, id: EditId) -> Result<Option<Ballot>, Rejection> {
         let Some(last) = self.remembered.iter().find(|outcome| outcome.client == id.editor()) else {
-            // The record has no outcome for this coordinator. An outcome of this batch would have the first attempt's
-            // ballot or a later one, so the batch was not applied unless such a ballot is already forgotten.
+            // No outcome is stored for this coordinator: either the batch was never applied, or its outcome was
+            // evicted. That outcome's ballot would be at least `id.0`, so eviction is ruled out if all evicted ballots
+            // are lower.
             return if self.forgotten < id.0 { Ok(None) } else { Err(Rejection::NotRemembered) };
         };
         match last.number.cmp(&id.number()) {
@@ -138,10 +142,11 @@ impl RegisterRecord {
         Ok(Edited { answer, is_written })
     }
 
-    /// Records that the batch of edits `id` was applied under `ballot`, so that a retry does not apply the batch again.
-    /// The batch is remembered like a client's change, as a `Remembered` with the coordinator as the client. Its `sum`
-    /// field, which edits do not otherwise need, holds the time at which an edit of this coordinator last wrote a
-    /// value.
+    /// Records that the read-modify-write batch `id` was applied under `ballot`, so that a retry does not apply it
+    /// again.
+    ///
+    /// The entry is a `Remembered` whose client is the coordinator. Its otherwise unused `sum` field holds the time at
+    /// which this coordinator's batches last wrote a value.
     pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
         let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {
@@ -167,8 +172,8 @@ impl RegisterRecord {
 }
 
 impl Remembered {
-    /// Returns the timestamp of the last ballot under which this outcome's client may have written the register. `None`
-    /// means that the client has never written it.
+    /// Returns the ballot timestamp of this client's last possible write to the register, or `None` if the client has
+    /// never written it.
     fn written_at(&self) -> Option<u64> {
         match (self.verdict, self.sum) {
             (Verdict::Done, NEVER_WRITTEN) => None,

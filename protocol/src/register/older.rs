@@ -11,26 +11,26 @@ use super::record::Remembered;
 use crate::causality::Ballot;
 use crate::limits::REGISTER_OLDER_MAX;
 
-/// The outcomes of clients' changes that were evicted from a register's record. A coordinator keeps them in memory for
-/// as long as no other coordinator writes the register.
+/// An in-memory extension of a register's retry-detection list: the results of client writes that were evicted from
+/// that list. A coordinator keeps it until another coordinator writes the register.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OlderOutcomes {
-    /// The ballot after which the history of outcomes is complete. The outcome of every change with a later ballot is
-    /// either in `outcomes` or still in the register's record.
+    /// No outcome with a ballot above this one has been lost. Each is either in `outcomes` or still stored in the
+    /// register.
     since: Ballot,
     /// The evicted outcomes, by client id.
     outcomes: BTreeMap<u64, Remembered>,
 }
 
 impl OlderOutcomes {
-    /// Creates an empty set for the outcomes that a register's record evicts from now on. `forgotten` is the highest
-    /// ballot among the outcomes that the record has evicted so far.
+    /// Creates an empty set, which will collect the write outcomes evicted from a register. `forgotten` is the highest
+    /// ballot among the outcomes evicted so far.
     pub fn since(forgotten: Ballot) -> OlderOutcomes {
         OlderOutcomes { since: forgotten, outcomes: BTreeMap::new() }
     }
 
-    /// True if the outcomes of all changes with a ballot later than `seen` are still known. Each of them is then in
-    /// this set or in the register's record.
+    /// True if no write outcome with a ballot above `seen` has been lost. Each is then in this set or still stored in
+    /// the register.
     pub(super) fn reach(&self, seen: Ballot) -> bool {
         self.since <= seen
     }

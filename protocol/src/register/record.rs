@@ -36,7 +36,7 @@ pub struct RegisterRecord {
     pub expires_at: Option<Hlc>,
     /// The outcome of each recent client's last change, oldest first. Used to recognize retries.
     pub remembered: Vec<Remembered>,
-    /// The highest ballot of an outcome that was removed from `remembered`.
+    /// The highest ballot among the write outcomes evicted from `remembered`, the list that detects retries.
     pub forgotten: Ballot,
 }
 
@@ -49,9 +49,10 @@ pub struct Remembered {
     /// The ballot under which the change took effect or failed.
     pub ballot: Ballot,
     pub verdict: Verdict,
-    /// The new value of the register, if the change was a successful increment; otherwise 0. If the outcome belongs to
-    /// a coordinator's read-modify-write edits, the field instead holds the time at which these edits last wrote the
-    /// register: see [`RegisterRecord::write_trace`].
+    /// The register's new value after a successful increment; 0 for other client changes.
+    ///
+    /// Entries for a coordinator's read-modify-write operations reuse this field for the time of their last write. See
+    /// [`RegisterRecord::write_trace`].
     pub sum: i64,
 }
 
@@ -60,7 +61,7 @@ numbered! {
     Verdict: u8 {
         /// The put or delete succeeded.
         Done = 1,
-        /// The addition succeeded, and the key holds the sum.
+        /// The increment succeeded, and the key holds the new total.
         Added = 2,
         /// The change failed because its condition does not hold. An increment also fails if the value is not a number
         /// or would overflow.
@@ -75,9 +76,11 @@ fields!(Remembered: client, number, ballot, verdict + 7, sum);
 pub struct Version {
     /// The version of the value.
     pub written: Ballot,
-    /// The ballot of the record that the client last saw. It tells a new change from a retry when the register
-    /// remembers no outcome for the client. The client's next change can only take effect under a higher ballot. So if
-    /// the register has evicted no outcome with a higher ballot, that change has not been applied yet.
+    /// The register's accepted ballot at the time when the client received this version.
+    ///
+    /// It helps to detect retries when the register stores no outcome for the client. The client's next change can only
+    /// take effect under a higher ballot. If no outcome with a higher ballot was evicted, that change has not been
+    /// applied yet.
     pub seen: Ballot,
 }
 
@@ -95,14 +98,15 @@ pub enum Rejection {
 }
 
 impl Version {
-    /// Encodes this version as the context that the client receives, and appends it to `out`.
+    /// Appends this version to `out`, encoded as the causal context that is sent to clients.
     pub(crate) fn append_context(&self, token_low: u32, out: &mut Vec<u8>) {
         let mut seen = Vec::with_capacity(48);
         self.append(&mut seen);
         context::append_register(token_low, &seen, out);
     }
 
-    /// Decodes the version in a client's context for the key with this `token`.
+    /// Decodes a register version from the causal context that a client has sent. `token` identifies the key that the
+    /// context must belong to.
     pub fn of_context(bytes: &Bytes, token: Token) -> Result<Version, ContextError> {
         let Some(body) = context::open_register(bytes, token)? else { return Ok(Version::default()) };
         let mut reader = Reader::new(body);
@@ -177,8 +181,8 @@ impl RegisterRecord {
         self.remembered.push(outcome);
     }
 
-    /// Sets the ballot that the record remembers for the last change of `client`. A retry of that change then reports
-    /// this ballot as its version.
+    /// Overwrites the ballot stored with the outcome of `client`'s last change. If the client retries that change, it
+    /// receives this ballot as the version.
     pub(crate) fn replace_ballot(&mut self, client: u64, ballot: Ballot) {
         if let Some(outcome) = self.remembered.iter_mut().find(|outcome| outcome.client == client) {
             outcome.ballot = ballot;
@@ -206,7 +210,7 @@ impl RegisterRecord {
             Action::Put(_) | Action::Add(_) => expiry,
             Action::Delete => None,
         };
-        // An absent value has the default version, whether or not a replica remembers that there was a value.
+        // An absent value always has the default version. So a deleted value looks the same as one that never existed.
         self.written = if value.is_some() { ballot } else { Ballot::default() };
         self.value = value;
         (verdict, sum)
@@ -320,8 +324,8 @@ impl RegisterRecord {
         reader.finish().map(|()| record)
     }
 
-    /// Returns the version of this record as it is sent to a client: the ballot of the value's last change, and the
-    /// ballot of the record.
+    /// Returns the register's version for a client. It consists of the ballot that last changed the value, and the last
+    /// accepted ballot.
     pub(crate) fn version(&self) -> Version {
         Version { written: self.written, seen: self.accepted }
     }

@@ -19,13 +19,13 @@ pub(crate) struct Registers {
     /// The queue of waiting changes for each key that has an active change.
     lines: BTreeMap<Token, VecDeque<Ticket>>,
     leads: Leads,
-    /// The answers that this shard, as a replica, has given to its own Paxos requests. Each is stored with the
-    /// request's ID and epoch. They are queued until the end of the current event.
+    /// This shard's Paxos votes on its own requests, each with the request's ID and topology epoch. They are delivered
+    /// once the current event has been handled.
     pub(crate) votes: Vec<(Ticket, u64, Vote)>,
     /// The keys whose active request has ended, so that the next queued request can start.
     pub(crate) free: Vec<ObjectKey>,
-    /// The registers that need a new Paxos round, because a record from another replica could not be merged. If a
-    /// repair operation fetched that record, the key is paired with the operation's ID, so that it can be notified.
+    /// The registers that need a new Paxos round, because another replica's copy could not be merged. If repair fetched
+    /// that copy, the `Ticket` identifies the repair operation to notify afterwards.
     pub(crate) unsettled: Vec<(Option<Ticket>, ObjectKey)>,
 }
 
@@ -40,12 +40,12 @@ impl Registers {
         (line.len() < REGISTER_QUEUE_MAX).then(|| line.push_back(ticket)).map(|()| false)
     }
 
-    /// True if `key` has an active change, so that further changes must queue.
+    /// True if a change of the register `key` is in progress, so that further changes must queue.
     pub(crate) fn is_active(&self, key: &ObjectKey) -> bool {
         self.lines.contains_key(&key.token())
     }
 
-    /// The next request in the queue of `key`.
+    /// Returns the ID of the next request waiting to change the register `key`, without dequeuing it.
     pub(crate) fn next(&self, key: &ObjectKey) -> Option<Ticket> {
         self.lines.get(&key.token())?.front().copied()
     }
@@ -59,8 +59,8 @@ impl Registers {
         next
     }
 
-    /// Caches `record`, so that the next change of `key` can skip the Paxos prepare phase. A majority must have
-    /// accepted the record under this shard's last ballot.
+    /// Caches `record`, so that the next change of `key` can skip the Paxos prepare phase. Precondition: a majority has
+    /// accepted `record` under this shard's last ballot.
     pub(crate) fn lead(&mut self, key: &ObjectKey, record: &RegisterRecord, older: OlderOutcomes) {
         self.leads.put(key, record, older);
     }
@@ -78,13 +78,13 @@ impl Registers {
     }
 }
 
-/// A direct-mapped cache of the register records that this shard has written last and that a majority has accepted. The
-/// next change of a cached key can skip the Paxos prepare phase.
+/// A direct-mapped cache that lets the next change of a register skip the Paxos prepare phase. Each entry is the state
+/// that this shard last wrote to a register, as accepted by a majority.
 #[derive(Debug, Default)]
 struct Leads {
     places: Vec<Option<Box<Lead>>>,
     bytes: usize,
-    /// The cache slot at which eviction continues the next time the cached records exceed their memory limit.
+    /// The clock hand for eviction: the next slot to evict when the cache exceeds its memory limit.
     hand: usize,
 }
 

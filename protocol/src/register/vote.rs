@@ -9,7 +9,7 @@ use crate::wire::reply::Refusal;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Vote {
     Nothing,
-    /// The accepted ballot of the replica's record, in answer to a read that needs no value.
+    /// The replica's accepted ballot. This answers a read that does not need the value.
     Held(Ballot),
     /// The replica's stored record. In answer to a prepare request it also confirms the promise.
     Record(EncodedObject),

@@ -37,8 +37,8 @@ enum ChangeStage {
     /// The scan runs on the replica that requests repair. It collects the tokens and hashes of that replica's recently
     /// written objects, so that the source need not send them.
     Naming(Vec<(Token, u64)>),
-    /// The scan runs on the replica that serves a repair request. It collects the token ranges of recently written
-    /// objects that the requester lacks, judging by the hashes in the request.
+    /// The scan runs on the replica that serves a repair request. It looks for recently written objects whose hashes
+    /// are missing from the request, and collects their token ranges.
     Listing {
         lacking: Vec<TokenRange>,
         objects: usize,
@@ -73,8 +73,8 @@ impl ChangeScan {
         matches!(self.stage, ChangeStage::Reading { .. })
     }
 
-    /// Adds a scanned object, whose hash is `mark`, to the scan's result if it belongs there. Returns false if the
-    /// result is full; the scan then ends before this object. `take_room` reserves memory for the object.
+    /// Adds a scanned object to the result, if the scan needs it. `mark` is the object's hash, and `take_room` reserves
+    /// memory for it. Returns false if the result is full; the scan then ends before this object.
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
         let goes_on = match &mut self.stage {
@@ -100,8 +100,8 @@ impl ChangeScan {
                 let Some(object) = found.object.filter(|_| !is_known) else { return true };
                 let keyed = KeyedObject { key: found.key, object };
                 *bytes += keyed.bytes();
-                // End the answer before the object that overflows it, because an object of the maximum size plus
-                // another one would not fit into a message.
+                // Leave out an object that would overflow the answer, unless it is the first. A message can hold one
+                // object of maximum size, but nothing more.
                 let is_full = OBJECTS_ANSWER_BYTES < *bytes || usize::from(MERGED_OBJECTS_MAX) <= objects.len();
                 let has_room = (objects.is_empty() || !is_full) && take_room(keyed.bytes());
                 objects.extend(has_room.then_some(keyed));
@@ -114,9 +114,8 @@ impl ChangeScan {
         goes_on
     }
 
-    /// Advances the scan after one page has been read. `rest` holds the token ranges still to be read, and is cleared
-    /// if the time limit has passed. Once all digests are listed, `rest` is set to the ranges whose full objects must
-    /// be read.
+    /// Updates `rest`, the token ranges still to be read, after each page. If the time limit has passed, `rest` is
+    /// cleared. When the first pass (digests only) ends, `rest` becomes the ranges whose full objects must be read.
     pub(super) fn after_page(&mut self, rest: &mut VecDeque<TokenRange>, now: Instant) {
         if let Some(unread) = rest.front().filter(|_| self.ends_at <= now) {
             self.next = Some(unread.first);
@@ -130,8 +129,8 @@ impl ChangeScan {
         }
     }
 
-    /// The tokens and hashes that a [`ChangeScan::naming`] scan has found, sorted by token, and the last token that it
-    /// covers.
+    /// Returns the result of a [`ChangeScan::naming`] scan: the token and hash of each recently written object, sorted
+    /// by token. The second element is the last token that the scan covered.
     pub(super) fn into_names(self) -> (Vec<(Token, u64)>, Token) {
         let last = self.next.map_or(self.tokens.last, |next| Token(next.0.saturating_sub(1)).max(self.tokens.first));
         match self.stage {
@@ -140,7 +139,8 @@ impl ChangeScan {
         }
     }
 
-    /// The objects that a [`ChangeScan::answering`] scan has found, and the first token that it does not cover.
+    /// Returns the objects found by a [`ChangeScan::answering`] scan. If the scan ended early, also returns the token
+    /// at which to continue.
     pub(super) fn into_objects(self) -> (Vec<KeyedObject>, Option<Token>) {
         match self.stage {
             ChangeStage::Reading { objects, .. } => (objects, self.next),

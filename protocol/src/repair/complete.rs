@@ -28,8 +28,8 @@ impl Incomplete {
 }
 
 impl RepairState {
-    /// Recomputes which replica groups this shard must still fetch from other replicas before a ring change can
-    /// complete. Called after a topology change, because data fetched in earlier epochs do not count.
+    /// Recomputes which replica groups this shard must still fetch before a ring change can complete. Called after a
+    /// topology change, because only fetches made in the current topology epoch count.
     pub(super) fn begin_to_complete(&mut self, view: &ClusterView) {
         self.incomplete = Incomplete::default();
         if view.next.is_some() {
@@ -38,8 +38,8 @@ impl RepairState {
         }
     }
 
-    /// Recomputes which replica groups of `vnode` this shard must still fetch from other replicas before a ring change
-    /// can complete. Called after a repair or a loss of data.
+    /// Rechecks whether this shard must still fetch data of `vnode` before a ring change can complete. Called after a
+    /// repair or a data loss.
     pub(super) fn look_whether_complete(&mut self, view: &ClusterView, vnode: VNode) {
         if view.next.is_none() {
             return;

@@ -23,8 +23,8 @@ pub(crate) struct DigestSums {
     /// The tree nodes to digest, disjoint and in token order.
     parts: Vec<TreeNode>,
     digests: Vec<NodeDigest>,
-    /// How far the digests have been computed: the first position that no step has processed yet. Positions are node
-    /// indexes at the deepest possible level of the Merkle tree.
+    /// The progress of the digest computation: the first position that is still unprocessed. A position is a node index
+    /// at the deepest possible level of the Merkle tree.
     covered: u64,
     /// The Merkle tree leaves whose hashes are being recomputed from the store in the current step, in token order.
     readings: VecDeque<Reading>,
@@ -66,8 +66,8 @@ impl DigestSums {
                 let place = from >> leaf_span.ilog2();
                 self.covered = end.min((place + 1) * leaf_span);
                 let leaf = tree.leaves[place as usize];
-                // A cached leaf can be used only if it fits within one child of the tree node, or is empty. A larger
-                // leaf does not determine the child's fingerprint.
+                // Use a cached leaf only if it is empty or lies within one child of the requested tree node. The hash
+                // of a larger leaf cannot be split among the children.
                 let is_summand = leaf_span <= child_span && self.covered - from == leaf_span;
                 if leaf.is_known(view) && (is_summand || leaf.objects == 0) {
                     digest.parts[((from - first) >> child_span.ilog2()) as usize] ^= leaf.fingerprint;
@@ -89,9 +89,9 @@ impl DigestSums {
         unread
     }
 
-    /// Resizes the leaves of the replica group's Merkle tree to suit its number of objects. That number is estimated
-    /// from `page`, the first page of a full scan. Returns true if the leaves were replaced. The digest computation
-    /// then starts over, but need not read that page again.
+    /// Resizes the Merkle tree to suit the replica group's object count. The count is estimated from `page`, the first
+    /// page of a full scan. Returns true if the tree was resized. The digest computation then restarts, but can reuse
+    /// `page`.
     pub(super) fn fit_leaves(
         &mut self,
         (page, whole): (&ScannedPage, TokenRange),
@@ -116,8 +116,8 @@ impl DigestSums {
     /// Adds the hash `mark` of a scanned object to the Merkle tree node and the leaf that contain its `token`.
     /// `purge_at` is the time from which the object can be purged; see [`crate::event::ScannedObject::purge_at`].
     pub(super) fn add(&mut self, token: Token, mark: u64, purge_at: Hlc, bits: VNodeBits) {
-        // Skip objects beyond the current step, because the next step reads them again. They occur in the page that
-        // caused the leaves to be resized.
+        // Skip objects beyond the current step's token range; a later step reads them again. Such objects occur only in
+        // the page that triggered a resize of the Merkle tree.
         if self.covered <= place_of(token, bits, PART_LEVEL_MAX) {
             return;
         }

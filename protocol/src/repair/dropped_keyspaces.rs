@@ -39,8 +39,9 @@ impl DroppedKeyspaces {
         DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None }
     }
 
-    /// Queues the keyspaces that were dropped since the view `before`. This includes keyspaces that are simply missing
-    /// from `view`: a node that skips epochs may never see them listed as dropped.
+    /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
+    /// keyspace that is simply missing from `view` counts as dropped: a node that skips topology versions may never see
+    /// it marked as dropped.
     pub(super) fn adopt(&mut self, before: &ClusterView, view: &ClusterView) {
         let dropped = view.dropped.iter().filter(|name| !before.dropped.contains(name));
         let vanished = before.keyspaces.iter().map(|keyspace| &keyspace.name);
@@ -48,7 +49,7 @@ impl DroppedKeyspaces {
         self.owed.extend(dropped.chain(vanished).map(|name| name_of(name)));
     }
 
-    /// True if no dropped keyspace is waiting for removal or being removed.
+    /// True if the keys of all dropped keyspaces have been removed from this shard.
     pub(crate) fn are_gone(&self) -> bool {
         self.owed.is_empty() && self.begun.is_none()
     }
@@ -71,9 +72,10 @@ pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Requests the next page of a dropped keyspace's keys from the store, so that they can be removed. Pauses instead
-/// while the memtable is full. If the disk is full too, there is no pause: flushing the memtable needs disk space, and
-/// only removing the keys frees that space.
+/// Requests the next page of a dropped keyspace's keys from the store, in order to remove them.
+///
+/// Pauses while the memtable is full, unless the disk is full too. In that case a pause would never end: the flush
+/// needs disk space, which only these removals can free.
 pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
         return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);

@@ -34,12 +34,12 @@ pub(super) struct Leaf {
     /// The number of writes to this Merkle tree leaf. If it changes while the leaf's fingerprint is being recomputed
     /// from the store, the result is discarded.
     pub(super) writes: u32,
-    /// The earliest time from which one of the leaf's objects can be purged as deleted or expired. 0 means that there
-    /// is no such object.
+    /// The earliest time at which a deleted or expired object in this Merkle tree leaf can be purged; 0 if the leaf has
+    /// none.
     pub(super) purge_at: Hlc,
 }
 
-/// The cached Merkle tree of one replica group: 8^level leaves, or none if no comparison needs them.
+/// The cached Merkle tree of one replica group. It has 8^`level` leaves, or none while repair does not need it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tree {
     pub(super) level: u32,
@@ -68,8 +68,8 @@ pub(super) struct Reading {
     pub(super) generation: u32,
     pub(super) place: u32,
     pub(super) tokens: TokenRange,
-    /// The Merkle tree leaf being rebuilt. It holds the fingerprint of the objects read so far, and the leaf's write
-    /// count from when reading began.
+    /// The Merkle tree leaf being rebuilt, with the hash of the objects read so far. Its write counter keeps the value
+    /// from the start of the rebuild, to detect concurrent writes.
     pub(super) leaf: Leaf,
 }
 
@@ -149,8 +149,8 @@ impl Fingerprints {
         }
     }
 
-    /// Resizes the replica group's Merkle tree for an estimated number of `objects`, as far as memory allows. Returns
-    /// true if the tree got new leaves, whose fingerprints are all still to be computed.
+    /// Resizes the replica group's Merkle tree to suit an estimated count of `objects`, as far as memory allows.
+    /// Returns true if the size changed; all leaf hashes must then be recomputed.
     pub(super) fn fit(&mut self, group: ReplicaGroup, objects: u64, now: Instant) -> bool {
         let tree = self.tree_or_new(group);
         tree.used_at = now;

@@ -31,11 +31,11 @@ struct Held {
     bytes: u64,
     /// The sequence number of the latest hint stored for this replica group.
     last: u64,
-    /// For each replica, the sequence number up to which it has pulled the hints.
+    /// For each replica, the sequence number of the last hint that it has fetched.
     handed: BTreeMap<NodeId, u64>,
     is_going: bool,
-    /// True if this node used to be a replica of the keys that these hints belong to. The store may then still have the
-    /// whole replica group.
+    /// True if these hints are data left over from when this node was a replica. The store may then still hold all keys
+    /// of the replica group.
     is_former_copy: bool,
 }
 
@@ -183,7 +183,7 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
         offers.extend(reachable.map(|to| (to, PeerMessage::HintsHeld { group: *group, bytes: held.bytes })));
     }
     offers.into_iter().for_each(|(to, offer)| cx.send_back(to, offer));
-    // Retry the removal of hints that all replicas have pulled. They are normally removed right after the last pull,
+    // Retry deleting the hints that every replica has fetched. They are normally deleted right after the last fetch,
     // but that can fail.
     let held: Vec<ReplicaGroup> = cx.state.repair.hints.held.keys().copied().collect();
     held.into_iter().for_each(|group| let_go(group, operations, cx));
@@ -243,8 +243,8 @@ pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &
     groups.into_iter().for_each(|group| let_go(group, operations, cx));
 }
 
-/// Records that the replica `from` has pulled all hints of `group` up to the sequence number `mark`. Removes the hints
-/// once every replica has pulled them.
+/// Records that the replica `from` has fetched the hints of `group` up to sequence number `mark`. Deletes the hints
+/// once every replica has fetched them.
 pub(crate) fn handed_over(
     from: NodeId,
     group: ReplicaGroup,
@@ -254,7 +254,8 @@ pub(crate) fn handed_over(
 ) {
     let state = &mut *cx.state;
     let hints = &mut state.repair.hints;
-    // Ignore an impossible `mark`: one from before this shard's restart, or one beyond the hints stored so far.
+    // Ignore the acknowledged hint position `mark` if it predates this shard's restart, or lies beyond the last stored
+    // hint.
     let is_possible = mark.life == hints.mark.life && mark.taken <= hints.mark.taken;
     let counts = is_possible && state.view.replicas(group).any(|replica| replica == from);
     let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
@@ -263,8 +264,8 @@ pub(crate) fn handed_over(
     let_go(group, operations, cx);
 }
 
-/// Removes the hint stored under `key`, which every replica has received. Returns false if a new hint has arrived for
-/// `group` or the disk accepts no writes. The caller then stops removing the group's hints.
+/// Deletes the fully delivered hint for `key`. Returns false instead if a new hint has arrived for `group`, or the disk
+/// accepts no writes. The caller must then stop deleting the group's hints.
 pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
     let can_write = cx.state.durability.check_append(true).is_ok();
     let Some(held) = cx.state.repair.hints.held.get_mut(&group) else { return false };
@@ -307,8 +308,8 @@ pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     let count = &mut cx.state.repair.hints.count;
     if *count == Count::Owed {
         *count = Count::Begun;
-        // Check whether recovery is already complete. Data lost in vnodes that no other node replicates were only
-        // hints, so there may be no wound (lost range) to repair.
+        // Check whether a data loss still needs repair. It may not: if the loss hit only vnodes that no other node
+        // replicates, it affected only hints.
         wounds::conclude(cx);
         store_scan::begin(
             ScanRequester::Own,
@@ -329,8 +330,8 @@ pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
     }
 }
 
-/// Returns the token ranges that may contain hints. They cover those vnodes of this shard in which some keyspace's
-/// replication factor leaves this node outside the replicas.
+/// Returns the token ranges in which this shard may hold hints. A vnode is included unless this node is its replica for
+/// every keyspace.
 pub(super) fn places(view: &ClusterView, own: ShardIndex, shards: NonZeroU16) -> VecDeque<TokenRange> {
     let is_kept = |vnode: &VNode| view.copies().all(|copies| view.is_replica(ReplicaGroup { vnode: *vnode, copies }));
     let others = own_vnodes(view, own, shards).filter(|vnode| !is_kept(vnode));

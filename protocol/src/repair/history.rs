@@ -27,8 +27,8 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::VNode;
 use crate::ticket::Lsn;
 
-/// An earlier run of the shard's process, from one start to the next. Records how much of that run's log is known to
-/// have survived the restart.
+/// An earlier process lifetime of this shard, from one start to the next. Stores how much of the log written in that
+/// lifetime is known to have survived the restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FormerRun {
     pub(super) name: u64,
@@ -40,12 +40,12 @@ fields!(FormerRun: name, upto);
 #[derive(Clone, Copy, Debug)]
 struct VNodeHistory {
     lineage: u64,
-    /// An upper bound on the log sequence numbers of the vnode's objects.
+    /// No object of this vnode has a log sequence number above this one.
     written: Lsn,
 }
 
-/// The data needed to check whether another replica's repair cursor (a position in this shard's log) is still valid. It
-/// holds an ID for each recent start of the process, and a generation ID, called lineage, for each vnode.
+/// The state used to validate repair cursors: positions in this shard's log, from which other replicas resume
+/// incremental repair. It holds an ID for each recent process start, and a generation ID (lineage) for each vnode.
 #[derive(Debug)]
 pub(crate) struct History {
     run: u64,
@@ -54,8 +54,8 @@ pub(crate) struct History {
     shards: NonZeroU16,
     /// The history of each vnode of the shard, in vnode order.
     vnodes: Vec<VNodeHistory>,
-    /// The number of lineage IDs generated since the shard started. A lineage ID is a vnode's generation number;
-    /// changing it invalidates the vnode's repair cursors.
+    /// The number of vnode generation IDs created since startup. Giving a vnode a new generation ID invalidates its
+    /// repair cursors.
     drawn: u64,
 }
 
@@ -76,8 +76,8 @@ impl History {
         }
     }
 
-    /// Returns the list of process runs to save for the next start: the most recent earlier runs, and the current run
-    /// up to log record `durable`.
+    /// Returns the recent process lifetimes to persist, so that repair cursors stay valid across a restart. The current
+    /// lifetime comes last, and ends at log position `durable`.
     pub(super) fn runs(&self, durable: Lsn) -> Vec<FormerRun> {
         let former = &self.former[self.former.len().saturating_sub(FORMER_RUNS_MAX - 1)..];
         [former, &[FormerRun { name: self.run, upto: durable }]].concat()
@@ -108,13 +108,14 @@ impl History {
         self.vnodes.get(self.place(vnode)).map_or(self.run, |history| history.lineage)
     }
 
-    /// The cursor for a replica that has pulled all objects of `vnode` up to log record `upto`.
+    /// Creates a repair cursor, from which another replica can resume incremental repair. It states that the replica
+    /// has all objects of `vnode` up to position `upto` in this shard's log.
     pub(super) fn cursor(&self, vnode: VNode, upto: Lsn) -> RepairCursor {
         RepairCursor { run: self.run, lineage: self.lineage(vnode), upto }
     }
 
-    /// Returns the log position up to which the holder of the repair cursor `cursor` has all objects of `vnode`.
-    /// Returns `None` if the cursor is invalid.
+    /// Validates another replica's repair cursor. Returns the position in this shard's log from which to resume sending
+    /// objects of `vnode`, or `None` if the cursor is invalid.
     pub(super) fn since(&self, vnode: VNode, cursor: RepairCursor) -> Option<Lsn> {
         let former = || self.former.iter().find(|former| former.name == cursor.run);
         let shared = if cursor.run == self.run { cursor.upto } else { cursor.upto.min(former()?.upto) };

@@ -1,18 +1,18 @@
-//! Changes the sorted store in bulk, bypassing log and memtable: fills empty token ranges, and drops virtual nodes that
-//! have moved away.
+//! Bulk changes to the on-disk store that bypass the log and the memtable. They import data into empty token ranges,
+//! and drop virtual nodes that have moved away.
 //!
-//! In ranges where a new or recovering replica has no data, objects need no merge. They are written to the sorted store
-//! some megabytes at a time; RocksDB calls that ingestion. The source replica sends them as raw stored records. It
-//! sends decoded objects instead if it runs an older version or lacks data itself.
+//! Where a new or recovering replica has no data, objects need no merge. They are written directly as sorted files, a
+//! few megabytes at a time, like ingestion in RocksDB. The source replica sends them in their on-disk format. It sends
+//! decoded objects instead if it runs an older version or lacks data itself.
 //!
 //! ```text
 //! pull: records of empty parts ──► batch ──some megabytes, or a second──► ingested ──► the same pull again, which merges
 //! ```
-//! A repair pull collects the records for its empty ranges in a batch. The batch is written once it holds some
-//! megabytes or is a second old. The pull then runs a second time, as a normal merge.
+//! A repair session (pull) collects the data for its empty ranges in a batch. The batch is written once it holds a few
+//! megabytes or is a second old. The session then runs a second time, as a normal merge.
 //!
-//! No client reads the range until the second pull has ended. That pull fetches objects that were lost in transit, or
-//! that were not written because their key already had an object. The store makes one bulk change at a time.
+//! No client reads the range until the second session has ended. That session fetches objects that were lost in
+//! transit, or skipped because their key already had an object. The store makes one bulk change at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -46,8 +46,8 @@ struct Batch {
     chunks: Vec<RecordChunk>,
     bytes: usize,
     vnodes: BTreeSet<VNode>,
-    /// The vnode of the one large bulk import that may add to this batch. Large imports for other vnodes must wait for
-    /// a later batch.
+    /// The vnode whose large bulk import has claimed this batch. A batch admits only one large import; the others wait
+    /// for a later batch.
     large: Option<VNode>,
     /// The repair pulls that added to this bulk import batch. Each runs again once the batch is in the store.
     tasks: Vec<PullTask>,
@@ -89,18 +89,18 @@ impl Ingest {
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// Records that a repair pull has added all its objects to the bulk import batch. The pull runs again once the
-    /// store has written that batch.
+    /// Records that the repair session `task` has added all its objects to the bulk import batch. The session runs
+    /// again once the store has written that batch.
     pub(super) fn finish(&mut self, task: PullTask, now: Instant) {
         self.gathered.tasks.push(task);
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// Applies backpressure to bulk imports. Returns true if a repair pull may request more records, given that it has
-    /// `received` this many bytes so far. A pull waits while the store cannot keep up.
+    /// Applies backpressure to bulk imports. Returns true if the import of `vnode` may request more data, and false
+    /// while the store cannot keep up. `received` is the number of bytes that the import has received so far.
     ///
-    /// Only one large import may add to each batch. The batch then covers a single token range, which the store can
-    /// write directly as a sorted file.
+    /// Each batch admits only one large import. The batch then covers a single token range, which the store can write
+    /// directly as a sorted file.
     pub(super) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
         if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
             return false;
@@ -121,9 +121,9 @@ impl Ingest {
         self.under_way.is_some()
     }
 
-    /// True if repair must wait until the store has finished dropping the data of vnodes that moved away. That is the
-    /// case if the ring has changed during the drop, because this node may replicate those vnodes again. Repair would
-    /// otherwise skip objects that are still present but about to be dropped.
+    /// True if repair must wait for a bulk drop of vnodes to finish, because the ring has changed during the drop. This
+    /// node may be a replica of those vnodes again. Repair would then skip objects that are still present but about to
+    /// be dropped.
     pub(super) fn delays_pulls(&self) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
     }

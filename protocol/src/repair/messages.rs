@@ -16,13 +16,13 @@ pub struct SourceState {
     /// that the source has lost data.
     pub incarnation: Incarnation,
     pub is_whole: bool,
-    /// The sequence number of the latest hint that the source had stored.
+    /// The sequence number of the latest hint stored on the answering replica.
     pub hints: HintMark,
-    /// The position in the answering replica's log from which the requester's next repair may continue. The requester
-    /// may use it only after merging everything that the answering replica had when it started reading.
+    /// The position in the answering replica's log from which the next incremental repair can resume. The requester may
+    /// use it only after merging all data that this replica had when it began reading.
     ///
-    /// Only a replica in the current ring that has lost no data provides a cursor. The field is sent only on links of
-    /// protocol version 4, at the end of the message.
+    /// `None` unless the answering replica is in the current ring and has lost no data. Only connections with protocol
+    /// version 4 carry this field, at the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -34,8 +34,8 @@ pub struct RepairCursor {
     /// Identifies the run of the source replica's process that issued this cursor. A run lasts from one start to the
     /// next.
     pub run: u64,
-    /// The virtual node's generation ID. It changes whenever objects may enter the virtual node without a new log
-    /// record, which invalidates this cursor.
+    /// The virtual node's generation ID when this cursor was issued. The ID changes whenever objects may be added
+    /// without going through the log. The cursor is then invalid.
     pub lineage: u64,
     pub upto: Lsn,
 }
@@ -63,7 +63,7 @@ pub struct ChangeAnswer {
     pub first: Token,
     /// The first token that the answer does not cover; `None` if it covers the whole range.
     pub next: Option<Token>,
-    /// True if the answering replica may have missed writes, and has not repaired itself from the requester since then.
+    /// True if the answering replica may have missed writes, and has yet to fetch them from the requester.
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
 }
@@ -97,7 +97,7 @@ fields!(Wanted: part, known);
 /// A position in the sequence of hints that a shard has stored since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HintMark {
-    /// Identifies the shard's current process run, so that a mark from before a restart is recognised.
+    /// Identifies the shard's process lifetime, so that a hint position from before a restart can be rejected.
     pub life: u64,
     /// The number of hints stored since the shard started.
     pub taken: u64,

@@ -79,11 +79,11 @@ pub(crate) struct RepairState {
     pub(crate) ingest: Ingest,
     pub(crate) incomplete: Incomplete,
     pub(crate) dropped_keyspaces: DroppedKeyspaces,
-    /// The results of merges that repair pulls have requested, each with the pull's ticket (ID). Queued until the end
-    /// of the current event.
+    /// The results of merging objects fetched by repair, each with the ID of its repair session. They are delivered
+    /// once the current event has been handled.
     pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
-    /// The IDs of the operations that were in progress at the last topology change. These operations may still carry
-    /// old versions of deleted objects, so the next round of tombstone expiry waits for them to end.
+    /// The IDs of the operations that were in progress at the last topology change. They may carry old versions of
+    /// deleted objects, so the next tombstone garbage collection waits for them.
     pub(crate) begun_before: Vec<Ticket>,
     /// The stale replicas that reads and writes have detected during the current event.
     pub(crate) findings: Vec<Finding>,
@@ -130,10 +130,10 @@ impl RepairState {
         repair
     }
 
-    /// Suspends this replica's Paxos voting on the registers of `vnode` after a data loss, because the replica may have
-    /// forgotten its promises. Voting resumes after a repair that starts at least [`REGISTER_TRY_MAX`] from now.
-    /// Proposers rely on a promise for at most that long, so such a repair fetches every value that was agreed with a
-    /// forgotten promise.
+    /// Suspends this replica's Paxos voting for `vnode` after a data loss, because it may have forgotten its promises.
+    ///
+    /// Voting resumes after a repair that starts at least [`REGISTER_TRY_MAX`] from now. No proposer relies on a
+    /// promise for longer than that. The repair therefore sees every value that was agreed using a forgotten promise.
     fn mute(&mut self, vnode: VNode, now: Instant) {
         self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
     }
@@ -174,8 +174,8 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::offer(operations, cx);
 }
 
-/// Runs the repair work queued during the current event. It passes the results of merges to the repair pulls that
-/// requested them, and starts the queued read repairs.
+/// Runs the repair work queued during the current event: delivers merge results to their repair sessions, and starts
+/// read repairs.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     if !cx.state.repair.merged.is_empty() {
@@ -187,7 +187,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// When [`proceed`] has to be called next, if no event comes earlier.
+/// Returns the time at which repair next has work to do. [`proceed`] must be called by then.
 pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
     let pulls = if repair.may_pull() { repair.rounds.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
@@ -213,8 +213,8 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
         }
         return;
     }
-    // This node may become a replica of keys whose hints it has handed off. Renew its actor ID if needed, so that its
-    // new versions do not appear to supersede those hints.
+    // This node may become a replica of keys for which it has delivered and deleted hints. In that case take a new
+    // writer ID, or new writes would wrongly appear to supersede those hints.
     cx.state.clock.stand_in(cx.now);
     end_all(operations, cx, |_| true);
     cx.state.repair.ingest.forget();
@@ -241,9 +241,9 @@ pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns:
 }
 
 impl RepairState {
-    /// After a view change, invalidates the repair cursors (positions in this shard's log) that other replicas hold for
-    /// some vnodes. It does so for each vnode that may gain objects without a log record, because a cursor would miss
-    /// those objects. A bulk import adds objects in that way, and so does a change of a keyspace's replication factor.
+    /// After a topology change, invalidates other replicas' repair cursors for each vnode that may gain objects outside
+    /// the log. A cursor is a position in this shard's log, so incremental repair would miss those objects. They come
+    /// from bulk imports, and from changes of a keyspace's replication factor.
     fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
         let regrouped = view.regrouped(before);
         let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);

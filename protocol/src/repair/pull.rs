@@ -58,8 +58,8 @@ impl SourceState {
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
         let is_whole = !repair.wounds.touch(group.vnode);
-        // The cursor can point to the last appended record, because the peer is answered only once all records appended
-        // so far are durable.
+        // The repair cursor may include log records that are not durable yet, because the answer is sent only after
+        // they are.
         let is_settled = is_whole && cx.state.view.is_present(group) && !repair.ingest.has(group.vnode);
         let cursor = is_settled.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
@@ -80,22 +80,22 @@ pub(crate) struct Pull {
     /// The progress of the pull's incremental phase, which fetches the objects that the source replica has written
     /// since the previous pull. `None` outside that phase.
     changes: Option<ChangePull>,
-    /// True once this repair pull has merged all of the source replica's recent changes. This replica should then have
-    /// every object that the source had when it first answered.
+    /// True once this repair session has merged all of the source replica's recent changes. This replica should then
+    /// have everything that the source had at its first answer.
     is_caught_up: bool,
     /// One flag for each object in the source replica's latest answer. It is true if incremental repair should already
     /// have delivered that object.
     covered: Vec<bool>,
-    /// The position in the local log after which writes count as recent for the next repair pull. That pull sends the
-    /// hashes of the recently written local objects, so that the other replica can skip them. The position is saved as
-    /// [`PullPosition::own`](super::scheduler::PullPosition::own).
+    /// The local log position to save as [`PullPosition::own`](super::scheduler::PullPosition::own). The next repair
+    /// session sends the hashes of all local objects written after this position, so that the source replica can skip
+    /// them.
     own: Lsn,
     /// The Merkle tree nodes that are still to be compared.
     parts: Vec<TreeNode>,
     /// The stack of Merkle tree nodes whose objects are still to be fetched.
     wanted_nodes: Vec<WantedNode>,
-    /// The Merkle tree nodes that contain locally corrupt objects. They are fetched last. A comparison cannot find
-    /// them, because an object's digest is stored apart from its record and stays correct when the record is corrupted.
+    /// The Merkle tree nodes that contain corrupt local objects. They are fetched last. Comparing digests cannot find
+    /// them, because a digest is stored separately and stays correct when its object is corrupted.
     damaged: Vec<WantedNode>,
     /// The stack of Merkle tree nodes whose objects are still to be imported in bulk, without merging.
     fills: Vec<WantedNode>,
@@ -104,8 +104,7 @@ pub(crate) struct Pull {
     /// The total size in bytes of the raw records that this pull has received for bulk import.
     record_bytes: usize,
     has_filled: bool,
-    /// The Merkle tree node whose objects this repair pull has received only in part, with the hashes of the objects
-    /// received so far.
+    /// The Merkle tree node whose transfer is incomplete, and the hashes of its objects received so far.
     begun: Option<(TreeNode, BTreeSet<u64>)>,
     stage: PullStage,
     has_objects: bool,
@@ -133,8 +132,8 @@ enum PullStage {
         fills: bool,
     },
     FetchingRecords,
-    /// The repair pull is deleting local objects that have reappeared after a data loss, although the other replicas
-    /// have deleted and purged them. `objects` holds the fetched objects, which are merged afterwards.
+    /// The repair session is deleting resurrected objects: a data loss brought them back locally after the other
+    /// replicas had purged them. `objects` holds the fetched objects, which are merged afterwards.
     Doubting {
         objects: Vec<KeyedObject>,
     },
@@ -183,8 +182,8 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     if pull.end < cx.now.instant {
-        // The pull has run out of time, so fall back to a Merkle tree comparison. A comparison keeps its fingerprints
-        // for the next try, whereas an incremental pull would start from scratch.
+        // The repair session has timed out. Drop its cursor, so that the retry compares Merkle trees. A comparison
+        // keeps its computed hashes across retries, whereas incremental repair would start from scratch.
         pull.give_up_cursor(cx);
         return fail(ticket, operations, cx);
     }
@@ -258,9 +257,8 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
 }
 
-/// Handles the timer of a repair pull. A paused pull continues; any other pull has timed out and fails. If it was
-/// waiting for an answer from the other replica, all pulls from that replica are delayed, so that other replicas are
-/// tried first.
+/// Handles the timer of a repair session. A paused session resumes; any other has timed out and fails. If the source
+/// replica did not answer, all repairs from it are delayed, so that other replicas are tried first.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {

@@ -39,9 +39,8 @@ impl RepairRateLimiter {
         self.most.get()
     }
 
-    /// Returns the size in bytes of one page of records in a bulk import. A lower rate limit gives smaller pages. Each
-    /// page causes a rate limiter pause, and the pauses for many pages must together stay below the timeout of a repair
-    /// pull.
+    /// Returns the page size for bulk imports, in bytes. A lower rate limit gives smaller pages, and so shorter pauses
+    /// after each page. The pauses for many pages must fit within the timeout of a repair session.
     pub(super) fn page_bytes(&self) -> usize {
         (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
     }

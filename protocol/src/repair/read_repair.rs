@@ -22,15 +22,15 @@ pub(crate) struct ReadRepair {
     holder: NodeId,
 }
 
-/// A shard's read repair state. It tracks the fetches in progress, and reports of stale keys that arrived too early,
-/// from a topology epoch that this node has not reached yet.
+/// A shard's read repair state. It tracks the fetches in progress. It also notes when a peer reports a stale key under
+/// a topology that this node has not adopted yet.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     /// The keys that read repair is fetching, by token. If a key is reported as stale again during its fetch, the value
     /// names the replica to fetch it from next.
     under_way: BTreeMap<Token, Option<NodeId>>,
-    /// The highest topology epoch among the stale-key reports that arrived too early. Such a report comes from a peer
-    /// in a later epoch, and concerns a key that this node does not replicate yet.
+    /// The highest topology epoch in which a peer has reported a stale key prematurely. A report is premature if this
+    /// node has not reached that epoch, and does not replicate the key yet.
     early: Option<u64>,
 }
 
@@ -39,9 +39,8 @@ impl Repairs {
         self.early = self.early.max(Some(epoch));
     }
 
-    /// Returns true if a peer has reported a stale key too early: in a topology epoch that this node had not reached,
-    /// for a key that it did not replicate yet. Called when this node enters `epoch`. Reports from epochs up to `epoch`
-    /// are then forgotten.
+    /// Returns true if a peer has reported a stale key prematurely, before this node adopted the topology that makes it
+    /// a replica of the key. Call it on entering the topology `epoch`; it clears the reports up to that epoch.
     pub(super) fn take_early(&mut self, epoch: u64) -> bool {
         let had_some = self.early.is_some();
         self.early = self.early.filter(|early| epoch < *early);
@@ -49,7 +48,7 @@ impl Repairs {
     }
 }
 
-/// A stale replica of a key, detected by a read or by a write that the replica did not acknowledge.
+/// Identifies a replica whose copy of a key is stale. It is detected by a read, or by a missing write acknowledgement.
 #[derive(Debug)]
 pub(crate) enum Finding {
     /// The local replica is stale and lacks `object`.
@@ -67,8 +66,8 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
         Finding::There { key, behind, holder } if behind == cx.state.view.me => begin(key, holder, operations, cx),
         Finding::There { key, behind, holder } => {
             let (state, vnode) = (&*cx.state, cx.state.view.ring.vnode(key.token()));
-            // Send the notice even to an unreachable node: the link to it then records that the node has missed a
-            // message.
+            // Send the stale-key notice even if the node is unreachable. The connection then records that the node has
+            // missed a message.
             let shards = state.reach.shards(behind).unwrap_or(state.shards);
             let to = PeerShard { node: behind, shard: shard_of(vnode, shards) };
             cx.send_back(to, PeerMessage::Stale { key, holder });
@@ -116,7 +115,8 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Schedules a pull of the key's whole replica group from `holder`, because the key could not be fetched on its own.
+/// The fallback when read repair cannot fetch `key`: schedules anti-entropy repair of the key's whole replica group
+/// from `holder`.
 fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
     if let Some(group) = cx.state.group(key) {
@@ -146,7 +146,7 @@ pub(crate) fn fetched(
     let Some(Operation::ReadRepair(repair)) = operations.remove(ticket) else { return };
     repair.end(cx);
     match answer {
-        // An answer from another epoch may be out of date.
+        // Accept the object only if it was sent in the current topology epoch. Otherwise it may be out of date.
         FetchAnswer::Object(object) if epoch == cx.state.view.epoch => {
             cx.state.stats.read_repairs += 1;
             replica::absorb(None, repair.key, object, operations, cx);

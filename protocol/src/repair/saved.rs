@@ -1,11 +1,10 @@
-//! Saves the state of incremental repair and of change feeds, so that after a restart they read only what has changed.
-//! The state consists of the repair cursors (positions in other replicas' logs), the history of this shard's log, and
-//! the feeds' index from times to log positions.
+//! Persists the state of incremental repair and of change feeds, so that after a restart they read only what has
+//! changed. The state has three parts: the repair cursors (positions in other replicas' logs), the history of this
+//! shard's log, and the feeds' index from times to log positions.
 //!
-//! Losing the saved state or restoring an earlier version is safe, because an earlier cursor only claims less progress.
-//! However, a cursor must not be restored if a ring change or a data loss has invalidated it since. This module detects
-//! a ring change by comparing epochs. The caller detects a data loss by saving its count of wounds (lost ranges) next
-//! to this state.
+//! It is safe to lose this state or restore an older copy, because an older cursor only repeats work. But a cursor must
+//! not be restored after a ring change or a data loss has invalidated it. This module detects a ring change by
+//! comparing topology epochs. The caller detects a data loss by saving its count of lost ranges next to this state.
 
 use bytes::Bytes;
 
@@ -45,8 +44,9 @@ fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
-    /// Encodes the repair cursors and the log history, to be passed in [`Boot::cursors`] at the next start. `durable`
-    /// is a position in the local log. Every object that the cursors claim as merged must be logged at or before it.
+    /// Encodes the repair cursors and the log history, to be passed in [`Boot::cursors`] at the next start. The cursors
+    /// record which objects have been merged. All those objects must be in the local log at or before position
+    /// `durable`.
     pub(crate) fn save(&self, epoch: u64, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
         let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
         vnodes.dedup();

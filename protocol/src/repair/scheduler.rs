@@ -27,12 +27,14 @@ mod pair;
 #[cfg(test)]
 mod tests;
 
-/// The earliest possible due time, which puts a repair pull at the front of the queue. The comparison that follows a
-/// bulk import gets this time, so that its replica group can serve requests without waiting for the imports of other
-/// groups. Those imports can also run while the rate limiter pauses the comparison.
+/// The earliest possible due time, which puts a repair session at the front of the queue.
+///
+/// It is used for the comparison that follows a bulk import. The imported range can then serve requests without waiting
+/// for other imports. Those imports can still run whenever the rate limiter pauses the comparison.
 const FRONT_OF_QUEUE: Instant = Instant(0);
 
-/// The reason for a pull, which is also its priority. The most urgent comes first.
+/// The reason for an anti-entropy repair session, which is also its priority. Variants are ordered from most to least
+/// urgent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Urgency {
     /// This replica may have lost data, and does not serve the range until it is pulled.
@@ -60,16 +62,16 @@ pub(crate) struct PullTask {
     pub(crate) patience: u8,
     /// True if this repair pull may import objects in bulk, without merging, into ranges that are empty locally.
     pub(crate) may_fill: bool,
-    /// The log positions at which the previous repair pull from this source replica ended. `None` if the source
-    /// provided no cursor for incremental repair.
+    /// The log positions from which incremental repair resumes, saved by the previous session with this source replica.
+    /// `None` if the source provided no cursor.
     pub(crate) position: Option<PullPosition>,
     /// True if an operator has requested a full Merkle tree comparison. It runs even if incremental repair is possible.
     pub(crate) is_asked: bool,
 }
 
-/// An item in the repair queue. It is either the repair of a replica group from one other replica, or a fetch of the
-/// hints that a node holds. A repair is identified by the index of its (replica group, source replica) pair. Items of
-/// equal urgency and due time run in the order of this enum.
+/// An item in the repair queue. `Pair` repairs a replica group from one other replica, and holds an index into the
+/// scheduler's `pairs`. `Hints` fetches the hints that a node holds. Items of equal urgency and due time run in variant
+/// order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Duty {
     Pair(u32),
@@ -85,11 +87,10 @@ pub(crate) struct RepairScheduler {
     /// The nodes from which this replica has fetched hints in this epoch, by replica group. These nodes may still keep
     /// the hints for other replicas, so this replica asks them again if it loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// The nodes from which this replica must pull hints a second time, because it has lost data. Those nodes consider
-    /// the hints delivered and do not offer them again. This replica must therefore retry a failed pull itself.
+    /// The nodes whose hints this replica must fetch again, because it has lost data. They consider the hints delivered
+    /// and do not offer them again. So this replica must retry a failed fetch itself.
     hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// The peer shards that have coordinated a change of a register (a Paxos-replicated key) stored on this shard,
-    /// without being a replica of that register.
+    /// The peer shards that have coordinated a Paxos write to a key of this shard without being replicas of that key.
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
     round_at: Instant,
@@ -124,8 +125,8 @@ impl RepairScheduler {
                     let first = self.pairs.len();
                     let others = replicas.filter(|node| *node != view.me);
                     self.pairs.extend(others.map(|source| Pair::new(group, source)));
-                    // Rotate the order of sources per virtual node, so that no single source gets all the work after
-                    // the loss of a disk.
+                    // Rotate the order of the source replicas for each virtual node. This spreads the repair load after
+                    // a disk is lost.
                     let others = &mut self.pairs[first..];
                     others.rotate_left(vnode / usize::from(shards.get()) % others.len().max(1));
                 }
@@ -138,8 +139,8 @@ impl RepairScheduler {
             self.want(place, if can_wait { Urgency::Round } else { Urgency::Returned }, now);
         }
         mute.into_iter().for_each(|(vnode, until)| self.mute(vnode, until));
-        // Keep the repair positions: this node has stored these groups without interruption, so it still has all that
-        // it merged.
+        // Keep the incremental repair cursors. This node has remained a replica of these groups, so it still has
+        // everything that it merged.
         positions.into_iter().for_each(|(group, source, position)| self.set_position(group, source, Some(position)));
     }
 
@@ -168,9 +169,9 @@ impl RepairScheduler {
         None
     }
 
-    /// True if the repair pull of the (replica group, source replica) pair at index `place` must wait, because another
-    /// pull of the same group is running. Waiting keeps two sources from sending the same objects. As an exception, a
-    /// running pull from a different source causes no wait if it is a retry after a failure.
+    /// True if the repair at index `place` must wait for a running repair of the same replica group. This keeps two
+    /// source replicas from sending the same objects. Exception: it does not wait for a repair from another source that
+    /// is retrying after a failure.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
         let first = self.pairs.partition_point(|pair| pair.group < group);
@@ -190,8 +191,8 @@ impl RepairScheduler {
         first.filter(|(found, ..)| *found == wanted).copied()
     }
 
-    /// Starts the next periodic repair pull, if it is due. These pulls cover every replica group and source once per
-    /// [`REPAIR_INTERVAL`], evenly spaced, however much urgent work there is.
+    /// Starts the next periodic repair session, if it is due. Each replica group is repaired from each other replica
+    /// once per [`REPAIR_INTERVAL`]. The sessions are evenly spaced, and run regardless of urgent work.
     fn next_of_round(&mut self, now: Instant) -> Option<PullTask> {
         if now < self.round_at || self.pairs.is_empty() {
             return None;
@@ -201,8 +202,8 @@ impl RepairScheduler {
         self.start_of_round(self.round_place, now)
     }
 
-    /// Starts the periodic pull of the (replica group, source) pair at index `place`, unless that pair is being pulled
-    /// or is queued for a later time.
+    /// Starts the periodic repair of the (replica group, source replica) pair at index `place`. Returns `None` if its
+    /// repair is already running, or is queued for a later time.
     fn start_of_round(&mut self, place: usize, now: Instant) -> Option<PullTask> {
         let pair = &mut self.pairs[place];
         if pair.is_running || pair.queued.is_some_and(|(_, at)| now < at) {
@@ -233,11 +234,12 @@ impl RepairScheduler {
             pair.is_running = false;
             pair.patience = if is_pulled { 0 } else { (pair.patience + 1).min(PULL_PATIENCE_MAX) };
             if is_pulled {
-                // If this replica missed more writes after the pull began, it stays behind until the next pull.
+                // If this replica missed more writes during this repair session, it counts as out of date until the
+                // next one.
                 let is_behind_again = matches!(pair.queued, Some((Urgency::Wounded | Urgency::Returned, _)));
                 (pair.is_pulled, pair.is_owed, pair.is_filled) = (!is_behind_again, false, false);
                 pair.mute_until = pair.mute_until.filter(|until| task.begun < *until);
-                // An operator's request that arrived after this pull began stays pending until the next pull.
+                // If an operator requested a comparison during this repair session, keep the request for the next one.
                 pair.is_asked &= pair.queued.is_some();
             }
             !is_pulled && (!pair.is_pulled || pair.is_asked)
@@ -259,7 +261,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Records the end of a pull of hints.
+    /// Records the end of an attempt to fetch hints. Schedules a retry if it failed and the hints are needed to recover
+    /// from a data loss.
     pub(super) fn hints_ended(&mut self, PullTask { group, source, .. }: PullTask, is_pulled: bool, now: Instant) {
         if is_pulled {
             self.hints_owed.remove(&(group, source));
@@ -268,8 +271,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Records whether the source replica of a finished repair pull was intact (`is_whole`), meaning that it had no
-    /// unrepaired data loss. The pull is repeated until it has succeeded once while that source was intact.
+    /// Records whether a finished repair session had an intact source replica (`is_whole`). Intact means free of
+    /// unrepaired data loss. The repair is repeated until it has once succeeded with that source intact.
     pub(super) fn came(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         let Some(place) = self.place(task.group, task.source) else { return };
         self.pairs[place].is_heard_whole |= is_whole;
@@ -287,15 +290,15 @@ impl RepairScheduler {
         }
     }
 
-    /// True if every replica group has been repaired from each of its other replicas while that replica was intact (had
-    /// no unrepaired data loss). A repair counts only if it ran after both the last round of tombstone expiry and the
-    /// last change of replicas.
+    /// True if every replica group has been repaired from all its other replicas. A repair counts only if its source
+    /// had no unrepaired data loss. It must also be later than the last tombstone garbage collection and the last
+    /// change of replicas.
     pub(crate) fn has_heard_all(&self) -> bool {
         self.pairs.iter().all(|pair| pair.is_heard_whole)
     }
 
-    /// Queues a repair pull to run again after a short pause, because the replica that it pulled from had an unrepaired
-    /// data loss.
+    /// Schedules the repair `task` to run again after a short pause. Called when its source replica had lost data and
+    /// was not repaired yet.
     pub(super) fn pull_again(&mut self, task: PullTask, now: Instant) {
         if let Some(place) = self.place(task.group, task.source) {
             self.change(place, |pair| pair.is_pulled = false);
@@ -303,8 +306,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Returns the replicas from which `group` was repaired while they were intact (had no unrepaired data loss). A
-    /// repair counts only if it ran after both the last round of tombstone expiry and the last change of replicas.
+    /// Returns the replicas from which `group` has been repaired. A repair counts only if its source had no unrepaired
+    /// data loss. It must also be later than the last tombstone garbage collection and the last change of replicas.
     pub(super) fn heard_whole(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> {
         let first = self.pairs.partition_point(|pair| pair.group < group);
         let of_group = self.pairs[first..].iter().take_while(move |pair| pair.group == group);
@@ -316,9 +319,8 @@ impl RepairScheduler {
         self.pairs.chunk_by(|one, other| one.group == other.group).map(|pairs| pairs[0].group)
     }
 
-    /// Handles the end of a repair pull's bulk import. `is_whole` is false if part of the import failed, which fails
-    /// the pull. After a successful import the replica group is pulled again, because an import copies data without
-    /// comparing the replicas.
+    /// Handles the end of a repair session's bulk import. If part of the import failed (`is_whole` is false), the
+    /// session fails. Otherwise it is queued again, because an import copies data without comparing the replicas.
     pub(super) fn filled(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         if !is_whole {
             return self.ended(task, false, now);
@@ -429,7 +431,7 @@ impl RepairScheduler {
         !places.is_empty()
     }
 
-    /// Gives up on repairing the lost data of `vnode` from the replicas for which `is_gone` returns true.
+    /// Stops waiting for some replicas to restore the lost data of `vnode`. `is_gone` selects these replicas.
     pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
@@ -440,8 +442,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Suspends this replica's voting on the registers of `vnode`. Voting resumes once the vnode has been pulled from
-    /// every other replica, in pulls that began at `until` or later.
+    /// Suspends this replica's Paxos voting for `vnode`. Voting resumes once the vnode has been repaired from every
+    /// other replica. Only repairs that start at or after `until` count.
     pub(super) fn mute(&mut self, vnode: VNode, until: Instant) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| pair.mute_until = pair.mute_until.max(Some(until)));
@@ -496,8 +498,8 @@ impl RepairScheduler {
         outcome
     }
 
-    /// Queues a repair pull of the (replica group, source replica) pair at index `place`. If the pair already has a
-    /// queued pull, that pull moves forward when `urgency` is more urgent, or equally urgent with an earlier `at`.
+    /// Queues a repair of the (replica group, source replica) pair at index `place`, due at time `at`. If one is
+    /// already queued, the more urgent of the two stays; on a tie, the earlier one.
     fn want(&mut self, place: usize, urgency: Urgency, at: Instant) {
         self.change(place, |pair| pair.is_put_off = false);
         let pair = &mut self.pairs[place];

@@ -68,7 +68,7 @@ pub(crate) struct PeerSurvey {
 pub(crate) enum Task {
     /// Computes the digests of Merkle tree nodes.
     Compare(DigestSums),
-    /// Finds recently written objects, for an incremental pull.
+    /// Finds recently written objects, for incremental repair.
     Changes(ChangeScan),
     /// Lists the hashes of all objects under the Merkle tree nodes `parts`.
     List { parts: Vec<TreeNode>, marks: Vec<Vec<u64>> },
@@ -81,8 +81,8 @@ pub(crate) enum Task {
         bytes: usize,
         left: u16,
     },
-    /// Deletes resurrected objects (deleted data that has reappeared). An object is deleted if it is under one of the
-    /// Merkle tree nodes `parts`, its hash is in `marks`, and it is unchanged since `until`.
+    /// Deletes objects that a data loss has resurrected. The scan covers the Merkle tree nodes `parts`. It deletes each
+    /// object whose hash is in `marks`, unless the object has changed since `until`.
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
     /// Reads raw stored records for a peer that is filling an empty range in bulk.
     Export(RecordExport),
@@ -177,8 +177,8 @@ fn admit(
     if !cx.state.view.has(group) {
         return Err(Refusal::UnknownKeyspace);
     }
-    // If the peer repeats a request, it has stopped waiting for the first answer, so cancel the earlier scan. The
-    // fingerprints that this scan has computed stay cached.
+    // A repeated request means that the peer has given up on the first one, so cancel the earlier scan. The Merkle tree
+    // hashes that it computed stay cached.
     let surveys = &mut cx.state.repair.surveys;
     if let Some(place) =
         surveys.iter().position(|store_scan| (store_scan.peer, store_scan.group) == (question.peer, group))
@@ -202,8 +202,8 @@ pub(crate) enum PeerAsk {
     Records(TokenRange),
 }
 
-/// Sorts the requested tree nodes by token, and drops any that overlap an earlier one. A peer that sends overlapping
-/// nodes gets no valid answer.
+/// Sorts the requested Merkle tree nodes by token, and drops any that overlap an earlier one. So a request with
+/// overlapping tree nodes gets no valid answer.
 fn in_order<T>(mut asked: Vec<T>, part: impl Fn(&T) -> TreeNode) -> Vec<T> {
     asked.sort_by_key(|one| part(one).span());
     let mut end = 0;
@@ -250,7 +250,8 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     if let Task::Changes(scan) = &mut store_scan.task {
         scan.after_page(&mut store_scan.rest, cx.now.instant);
     }
-    // Apply the rate limit after the last page too, because most virtual nodes have only one page.
+    // Apply the rate limit after the last page too. Most virtual nodes fit in one page, and would otherwise escape the
+    // limit.
     match cx.state.repair.rate_limiter.rests_until(cx.now.instant) {
         Some(rested) => operations.wake_at(ticket, rested),
         None => go_on(ticket, operations, cx),
@@ -287,14 +288,14 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
     let speaks_of_disk =
         matches!(store_scan.requester, ScanRequester::Peer(_)) || matches!(store_scan.task, Task::RemoveDropped);
-    // A scan for a local pull need not wait for durability here, because the pull waits once, at its end.
+    // A scan for this shard's own repair session need not wait for durability here. The session waits once, at its end.
     if !speaks_of_disk || cx.await_all_durable(ticket) {
         answer(ticket, operations, cx);
     }
 }
 
-/// True if the repair pull that requested this store scan has failed, which makes the scan pointless. The fingerprints
-/// computed so far stay cached for the pull's retry.
+/// True if this scan is useless, because the repair session that requested it has failed. The Merkle tree hashes
+/// computed so far stay cached for the retry.
 fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
     match operations.get_mut(ticket) {
         Some(Operation::StoreScan(store_scan)) => match store_scan.requester {
@@ -344,8 +345,7 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
 }
 
 impl StoreScan {
-    /// True if the scan has read all its planned token ranges, but the computation of the Merkle tree digests needs
-    /// another step.
+    /// True if the current step has read all its token ranges, but the Merkle tree digests need a further step.
     fn has_step_left(&self) -> bool {
         self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
     }
@@ -370,7 +370,7 @@ impl StoreScan {
         };
     }
 
-    /// Processes a page of scan results, and removes its range from `rest`, the ranges still to be read.
+    /// Processes one page of scan results, and marks the page's tokens as read.
     fn take(&mut self, page: ScannedPage, cx: &mut Context<'_>) {
         let bits = cx.state.view.ring.bits();
         if let Task::Compare(sums) = &mut self.task {
@@ -395,8 +395,8 @@ impl StoreScan {
         }
     }
 
-    /// Removes the tokens up to `upto`, the end of the page just read, from the ranges that are still to be read
-    /// (`rest`).
+    /// Marks all tokens up to `upto` as read, by trimming the list of unread ranges (`rest`). `upto` is the end of the
+    /// page just read.
     fn skip_read(&mut self, upto: Option<Token>) {
         let Some(upto) = upto else {
             self.rest.drain(..self.rest.len().min(SCAN_RANGES_MAX));

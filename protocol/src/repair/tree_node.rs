@@ -15,7 +15,8 @@ pub const CHILDREN: usize = 8;
 /// The number of token bits that select a child at each level of the Merkle tree.
 const LEVEL_BITS: u32 = CHILDREN.ilog2();
 
-/// A node of a virtual node's Merkle tree (a "part"), encoded as a leading 1 bit, then three bits for each level.
+/// A position in the Merkle tree of one vnode, also called a "part". It is encoded as the path from the root: a leading
+/// 1 bit, then three bits per level.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TreeNode(u64);
 
@@ -50,7 +51,7 @@ impl TreeNode {
         TokenRange { first: Token(first), last: Token(first | (u128::MAX >> cut)) }
     }
 
-    /// The half-open range of indexes that this tree node covers at the tree's finest level.
+    /// Returns the half-open range of this tree node's descendants, as indexes into the deepest level of the tree.
     pub fn span(self) -> (u64, u64) {
         let finer = (PART_LEVEL_MAX - self.level()) * LEVEL_BITS;
         (self.place() << finer, (self.place() + 1) << finer)
@@ -63,7 +64,7 @@ pub fn place_of(token: Token, bits: VNodeBits, level: u32) -> u64 {
     if level == 0 { 0 } else { (inside >> (128 - level * LEVEL_BITS)) as u64 }
 }
 
-/// The index of the element of `parts` whose tree node contains `token`, if any. `parts` must be sorted by token.
+/// Finds the Merkle tree node that contains `token`, and returns its index in `parts`. `parts` must be sorted by token.
 pub(super) fn part_of<T>(parts: &[T], part: impl Fn(&T) -> TreeNode, token: Token, bits: VNodeBits) -> Option<usize> {
     let wanted = place_of(token, bits, PART_LEVEL_MAX);
     let place = parts.partition_point(|one| part(one).span().0 <= wanted).checked_sub(1)?;

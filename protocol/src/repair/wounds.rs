@@ -30,7 +30,7 @@ pub(crate) struct Wounds {
     damaged: BTreeSet<ObjectKey>,
 }
 
-/// The combined results of the repair pulls of a wounded vnode (one with lost data).
+/// The combined results of the repair sessions that restore a vnode after a data loss.
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
     /// True if one of the replicas that the vnode was pulled from had lost data too.
@@ -69,13 +69,13 @@ impl Wounds {
         self.ranges.keys().copied()
     }
 
-    /// Returns the ranges that were repaired since startup from a replica that had lost data too. These ranges may
-    /// still lack writes.
+    /// Returns the ranges that may still lack writes after repair, because the source replica had lost data too. Covers
+    /// the repairs since startup.
     pub(crate) fn uncertain(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
         &self.uncertain
     }
 
-    /// Records the result of a repair pull, if the vnode is wounded (has lost data).
+    /// Records the result of a repair session for `vnode`. Does nothing unless the vnode has lost data.
     pub(super) fn on_pulled(&mut self, vnode: VNode, is_whole: bool, has_objects: bool) {
         if self.touch(vnode) {
             let heard = self.heard.entry(vnode).or_default();
@@ -91,15 +91,14 @@ impl Wounds {
         self.heard.remove(&vnode);
     }
 
-    /// True if the whole `range` is already known to be wounded (to have lost data). The range must not span several
-    /// vnodes.
+    /// True if all of `range` is already marked as having lost data. The range must lie within one vnode.
     pub(super) fn cover(&self, bits: VNodeBits, range: &TokenRange) -> bool {
         let known = self.ranges.get(&bits.vnode(range.first)).into_iter().flatten();
         known.into_iter().any(|known| known.first <= range.first && range.last <= known.last)
     }
 
-    /// Returns the tokens of the damaged objects in `vnode`. Each damaged object is recorded as a wounded range of a
-    /// single token.
+    /// Returns the tokens of the corrupt objects in `vnode`. Each corrupt object is tracked as a lost range of a single
+    /// token.
     pub(super) fn single_tokens(&self, vnode: VNode) -> impl Iterator<Item = Token> {
         let ranges = self.ranges.get(&vnode).into_iter().flatten();
         ranges.filter(|range| range.first == range.last).map(|range| range.first)
@@ -113,8 +112,8 @@ impl Wounds {
         }
     }
 
-    /// Discards the recorded data loss (wounded ranges) of each vnode that cannot be repaired. `owe` must return true
-    /// for a vnode that has other replicas to repair it from; that vnode's ranges are kept.
+    /// Keeps a vnode's lost ranges only if `owe` returns true for it. `owe` must tell whether the vnode has other
+    /// replicas; without them, the loss cannot be repaired.
     pub(super) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
         self.ranges.retain(|vnode, _| owe(*vnode));
     }
@@ -140,8 +139,8 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     }
 }
 
-/// Stops waiting for the unreachable replicas of `vnode` to restore data that this replica has lost. The vnode is
-/// served again as soon as it has been repaired from the reachable replicas.
+/// Accepts the data loss in `vnode`: stops waiting for its unreachable replicas. The vnode is served again once it has
+/// been repaired from the reachable ones.
 pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let was_non_voting = state.repair.rounds.is_mute();
@@ -149,8 +148,8 @@ pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     pulled(vnode, was_non_voting, cx);
 }
 
-/// Removes the corrupt objects for which repair has brought no replacement: either no other replica has the object, or
-/// it was a hint. Objects in vnodes that still await repair are kept.
+/// Deletes the corrupt objects that repair could not replace, because no other replica has them or they were hints.
+/// Skips vnodes that still await repair.
 fn clean_up(cx: &mut Context<'_>) {
     if cx.state.durability.check_append(true).is_err() {
         return; // Later reads find them again.
@@ -166,8 +165,8 @@ fn clean_up(cx: &mut Context<'_>) {
     }
 }
 
-/// Emits the `Healed` effect if no wound (range with lost data) is left, so that the persisted list of wounds can be
-/// removed.
+/// Emits `Healed` if all ranges with lost data have been repaired. The persisted list of those ranges can then be
+/// deleted.
 pub(super) fn conclude(cx: &mut Context<'_>) {
     let RepairState { wounds, rounds, .. } = &cx.state.repair;
     if wounds.is_whole() {
@@ -183,7 +182,7 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
     let room = DAMAGED_KEYS_MAX.saturating_sub(wounds.damaged.len());
     let known = wounds.damaged.len();
     wounds.damaged.extend(keys.into_iter().take(room));
-    // A range of a single token stands for one of the damaged `keys`, which are checked separately.
+    // Ignore single-token ranges here. Each stands for one corrupt key, and the `keys` are checked separately.
     let is_known = |range: &TokenRange| range.first == range.last || wounds.cover(bits, range);
     if known < wounds.damaged.len() || !ranges.iter().all(is_known) {
         found(ranges, operations, cx);
@@ -191,9 +190,9 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
     clean_up(cx);
 }
 
-/// Handles a data loss detected at run time. Marks `ranges` as needing repair (wounded), and ends or restarts the
-/// affected operations. The shard also takes a new actor ID, its identity as a writer, because it may have forgotten
-/// versions and Paxos promises made under the old one.
+/// Handles a data loss detected at run time. Marks `ranges` as needing repair, and ends or restarts the affected
+/// operations. The shard also takes a new writer ID, because it may have forgotten versions and Paxos promises made
+/// under the old one.
 pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;
@@ -205,8 +204,8 @@ pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut C
             Some(Operation::Pull(pull)) if wounds.touch(pull.group().vnode) => {
                 super::pull::fail(ticket, operations, cx);
             }
-            // Operations without a replica plan serve peers. There are few of them, so end them all, whichever vnode
-            // they concern.
+            // An operation without a `plan` (its replicas and quorum) serves a peer's request. There are few of those,
+            // so end them all without checking their vnode.
             Some(operation) if operation.plan().is_none_or(|plan| wounds.touch(plan.group.vnode)) => {
                 wake::lost(ticket, operations, cx);
             }
@@ -242,7 +241,7 @@ impl RepairState {
         self.rounds.is_mute()
     }
 
-    /// True if this replica may vote on the register of this token.
+    /// True if this replica may vote in Paxos rounds for the key at `token`.
     pub(crate) fn votes(&self, group: super::ReplicaGroup, token: Token) -> bool {
         !self.is_recovering(group, token) && self.rounds.votes(group.vnode)
     }

@@ -8,8 +8,8 @@ use core::num::NonZeroU16;
 
 use super::{Ring, RingNode, VNode, VNodeBits, shard_of};
 
-/// The maximum load of a node's fullest shard, in thousandths of the mean load of that node's shards. Uneven load
-/// between nodes can add another 4 % at most.
+/// The limit on shard imbalance within a node: the load of its fullest shard, in thousandths of its mean shard load.
+/// Imbalance between nodes can add another 4 % at most.
 const FULLEST_PERMILLE_MAX: usize = 1100;
 
 /// Returns the smallest number of vnode bits, at least `least`, with which a new ring of `nodes` loads the shards
@@ -18,8 +18,8 @@ const FULLEST_PERMILLE_MAX: usize = 1100;
 pub fn bits_for_even_shards(least: VNodeBits, nodes: &[RingNode], shards: NonZeroU16, copies: u8) -> VNodeBits {
     let mut best = (usize::MAX, least);
     for bits in (least.get()..).map_while(VNodeBits::new) {
-        // The layout fails if there are more nodes than vnodes, or if a name is invalid and cluster creation will
-        // reject it anyway.
+        // Skip this size if no ring can be built. Either there are more nodes than vnodes, or a name is invalid.
+        // Cluster creation reports an invalid name later.
         let Ok(ring) = Ring::lay_out(bits, nodes.to_vec()) else { continue };
         let of_node = |held: &[usize]| {
             let (fullest, all) = (held.iter().max().unwrap_or(&0), held.iter().sum::<usize>());

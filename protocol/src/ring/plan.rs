@@ -25,12 +25,12 @@ pub struct RingPlan {
     /// The vnode copies that move between nodes, in step order. Empty for a new ring.
     pub moves: Vec<CopyMove>,
     pub shares: Vec<PlannedShare>,
-    /// The racks that cannot get the share of copies that their nodes' weights call for, sorted by name. A rack is
-    /// listed if the difference exceeds five percent.
+    /// The racks whose achievable share of the data differs by more than 5 % from their share by weight. Sorted by
+    /// name.
     pub uneven_racks: Vec<UnevenRack>,
 }
 
-/// A copy of a vnode that moves to a node.
+/// One planned data transfer: a node receives a copy of a vnode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CopyMove {
     pub vnode: VNode,
@@ -50,25 +50,25 @@ pub struct PlannedShare {
     pub owned_before: usize,
     /// The number of vnodes that the node owns after the last step.
     pub owned_after: usize,
-    /// The number of vnode copies that corresponds to the node's weight.
+    /// The number of vnodes that the node would replicate if only its weight counted.
     pub held_wanted: usize,
-    /// The number of vnode copies that the node can hold, given that it holds at most one copy of each vnode and that
-    /// its rack's share is limited.
+    /// The number of vnodes that the node can actually replicate. It holds at most one copy of each vnode, and its
+    /// rack's share is limited.
     pub held_possible: usize,
 }
 
-/// A rack that is too large or too small in comparison with the others.
+/// A rack that is too large or too small to store its proportional share of the data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnevenRack {
     pub rack: String,
-    /// The number of vnode copies that corresponds to the weights of the rack's nodes.
+    /// The number of vnode copies that the rack would store if only its nodes' weights counted.
     pub held_wanted: usize,
     pub held_possible: usize,
 }
 
-/// The cost that the ring planner assigns to imbalance, for each of its successive rounds. The first round moves a copy
-/// only from a node with too many copies to one with too few. The last round tolerates a small imbalance if removing it
-/// would be expensive.
+/// The ring planner's imbalance penalties, one entry per optimization round. The first round moves a copy only from an
+/// overloaded node to an underloaded one. Even the last round tolerates a small imbalance if fixing it would be
+/// expensive.
 const PRICES: [Price; 4] = [
     Price { held: 600, owned: 300, slack: 15 },
     Price { held: 1200, owned: 400, slack: 20 },
@@ -78,10 +78,10 @@ const PRICES: [Price; 4] = [
 /// The cost of imbalance in each round of planning a new ring, where moves cost nothing.
 const PRICES_NEW: [Price; 2] =
     [Price { held: 1000, owned: 1000, slack: 15 }, Price { held: 4000, owned: 1000, slack: 15 }];
-/// The cost parameters used to judge whether a planned ring is balanced well enough.
+/// The balance target for a planned ring. `slack` is the tolerated deviation from a node's quota of copies: 5 %.
 const PROMISE: Price = Price { held: UNIT, owned: UNIT, slack: 50 };
-/// The number of least loaded nodes that the planner considers as a vnode's new owner. It takes this many from the
-/// whole ring, and this many again from the current owner's rack.
+/// The number of least loaded nodes to try as a vnode's new owner. The planner takes this many from the whole ring,
+/// plus this many from the current owner's rack.
 const OFFERS: usize = 3;
 /// The number of candidate vnodes that the planner compares when it chooses a joining node's first vnode.
 const PLACES: usize = 16;
@@ -173,7 +173,8 @@ fn waiting(draft: &Draft) -> Vec<u16> {
     draft.nodes().filter(|node| draft.leaves(*node) != (draft.owned(*node) == 0)).collect()
 }
 
-/// The total imbalance of the ring beyond the tolerance of `PROMISE`.
+/// Returns the ring's total imbalance: the sum of all nodes' deviations from their quotas. Only the part beyond the
+/// tolerance in `PROMISE` counts.
 fn excess(draft: &Draft) -> Excess {
     draft.nodes().map(|node| draft.excess(node, PROMISE)).fold(Excess::default(), |sum, excess| Excess {
         held: sum.held + excess.held.abs(),
@@ -181,31 +182,32 @@ fn excess(draft: &Draft) -> Excess {
     })
 }
 
-/// True if lowering the ring's imbalance from `old` to `new` justifies another step in the plan. Each step causes work
+/// True if reducing the imbalance from `old` to `new` is worth another step in the ring change. Each step causes work
 /// in the whole cluster.
 fn is_much_better(old: Excess, new: Excess) -> bool {
     if old.held > 0 { new.held * 4 <= old.held * 3 } else { new.held == 0 && new.owned * 2 <= old.owned }
 }
 
-/// Gives each joining node its first vnode, as far as the current step of the plan allows. If not even one joining node
-/// can get a vnode, moves a vnode between existing nodes to make space. Returns false after such a move: the current
-/// step must end, and the nodes join in the next one.
+/// Gives each joining node its first vnode, as far as the current step of the plan allows.
+///
+/// If no joining node can get one, makes space by moving a vnode between existing nodes, and returns false. The current
+/// step must then end, and the nodes join in the next step.
 fn admit(draft: &mut Draft) -> bool {
     let joining = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
     for (admitted, newcomer) in joining.collect::<Vec<u16>>().into_iter().enumerate() {
         if give_one(draft, |_, _| newcomer) {
             continue;
         }
-        // This node cannot get a vnode now. If other nodes have joined in this step, it can follow in the next step.
-        // Otherwise some preference list has one slot too few for a rack. Giving one node two successive vnodes then
-        // makes space for another node.
+        // This node cannot get a vnode in this step. If other nodes have just joined, it can follow in the next step.
+        // Otherwise some preference list has too few slots for a rack. Free a slot by giving two adjacent vnodes the
+        // same owner.
         return admitted > 0 || !give_one(draft, |draft, vnode| draft.owners()[(vnode + 1) % draft.owners().len()]);
     }
     true
 }
 
-/// Reassigns one vnode: the cheapest to move among a few candidates. `heir` returns a vnode's new owner. Returns false
-/// if no vnode can be reassigned.
+/// Moves one vnode to a new owner, choosing the cheapest of a few candidates. `heir` gives the new owner for each
+/// candidate. Returns false if no vnode can be moved.
 fn give_one(draft: &mut Draft, heir: impl Fn(&Draft, usize) -> u16) -> bool {
     let mut places = Vec::with_capacity(PLACES);
     for vnode in around(draft.owners().len()) {
@@ -256,8 +258,8 @@ fn go_around(draft: &mut Draft, price: Price) -> bool {
     has_paid
 }
 
-/// Returns the candidates for a vnode's new owner: the least loaded nodes (`emptiest`), and the owner of the next vnode
-/// on the ring. The latter is included because giving it the vnode changes the replicas least.
+/// Returns the candidates for a vnode's new owner: the least loaded nodes (`emptiest`), and the owner of the next
+/// vnode. Choosing that neighbour changes the fewest replicas.
 fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iterator<Item = u16> + use<> {
     let next = (1..draft.owners().len()).map(|ahead| draft.owners()[(vnode + ahead) % draft.owners().len()]);
     let of_rack = emptiest.iter().filter(|node| draft.rack(**node) == draft.rack(owner));
@@ -282,8 +284,8 @@ fn has_reason(draft: &Draft, owner: u16, emptiest: &[u16], price: Price) -> bool
         || price.held > UNIT && emptiest.iter().take(OFFERS).any(lacks)
 }
 
-/// A quick check that rules out useless moves. True if moving a vnode from `owner` to `heir` may gain more in balance
-/// than the move costs. A move costs the transfer of at least one copy, unless only ownership changes.
+/// A cheap pre-filter for moves. True if moving a vnode from `owner` to `heir` may improve the balance enough to
+/// justify its cost. A move costs at least one copy transfer, unless only the ownership changes.
 fn may_pay(draft: &Draft, owner: u16, heir: u16, price: Price) -> bool {
     let (owner_excess, heir_excess) = (draft.excess(owner, price), draft.excess(heir, price));
     let held = owner_excess.held.max(0) - heir_excess.held.min(0);

@@ -1,8 +1,10 @@
 //! The preference lists: for each vnode, the nodes that store its keys, in order.
 //!
-//! A vnode's list contains the owners of the vnodes that follow on the ring, each owner once. Nodes whose rack is not
-//! on the list yet come first. All lists are computed in one backward walk around the ring. A queue holds the nodes in
-//! the order in which a forward walk would find them: at each vnode, its owner moves to the front of the queue.
+//! A vnode's list holds the distinct owners found by walking the ring forwards. The first node of each rack takes
+//! precedence over the others.
+//!
+//! All lists are computed in one backward pass, using a move-to-front queue. At each vnode, its owner moves to the
+//! front. The queue then holds the nodes in the order of a forward walk from that vnode.
 
 use crate::node::NodeId;
 
@@ -29,7 +31,8 @@ impl PreferenceLists {
         queue.dedup();
         let length = queue.len().min(length_max);
         let mut lists = PreferenceLists { length, nodes: vec![NodeId::default(); owners.len() * length] };
-        // The ring wraps around, so a first pass is needed just to put the queue into the right order.
+        // The ring wraps around, so the last vnodes' lists depend on the first vnodes. This extra pass only initializes
+        // the order of the queue.
         for owner in owners.iter().rev() {
             move_to_front(&mut queue, *owner);
         }
@@ -57,8 +60,8 @@ fn move_to_front(queue: &mut [u16], node: u16) {
     queue[..=place].rotate_right(1);
 }
 
-/// Fills one preference list: first the nodes whose rack is not on it yet, then the skipped nodes, both in the order of
-/// `queue`.
+/// Fills one preference list from `queue`, in two passes. The first pass takes one node from each rack, and the second
+/// takes the remaining nodes.
 fn fill(list: &mut [NodeId], queue: &[u16], stops: &[Stop], is_rack_seen: &mut [bool]) {
     let mut filled = 0;
     for stop in queue.iter().map(|node| stops[usize::from(*node)]) {

@@ -7,7 +7,7 @@ use crate::encoding::fields;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Copies {
     pub ring: u8,
-    /// N in the next ring; equal to `ring` if the ring is not changing.
+    /// The replication factor after the ring change in progress. Equal to `ring` if there is no such change.
     pub next: u8,
 }
 

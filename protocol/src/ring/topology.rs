@@ -44,7 +44,7 @@ pub enum RingError {
     /// The name of a node or rack is empty, too long or has invalid characters.
     #[error("{name:?} is not a valid node or rack name: use 1 to {NODE_NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -")]
     BadName { name: String },
-    /// A list of owners has unknown nodes or a wrong length, or the nodes are not sorted.
+    /// The list of vnode owners has the wrong length or refers to unknown nodes, or the nodes are not sorted by name.
     #[error("expected one owner per vnode, with nodes sorted by name; got {owners} owners for {vnodes} vnodes")]
     OwnersUnfit {
         owners: usize,

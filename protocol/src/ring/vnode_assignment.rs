@@ -1,30 +1,29 @@
 //! Assigns the vnodes of a new ring to nodes.
 //!
-//! All nodes are arranged in one sequence, the *cycle*, which repeats around the ring and gives each node one vnode per
-//! repetition. The largest rack takes evenly spaced positions in the cycle first, and the other racks take free
+//! All nodes are arranged in one sequence, the *cycle*. It repeats around the ring, and gives each node one vnode per
+//! repetition. The largest rack takes evenly spaced positions in the cycle first. The other racks take the free
 //! positions in the same way. So a node is seldom next to a node of its own rack.
 //!
-//! The nodes of a rack rotate their positions from one repetition to the next, because positions carry unequal load: a
-//! node next to a long stretch of nodes from one other rack gets a copy of all their keys. The cycle is also shifted by
-//! one vnode at several points around the ring. Otherwise a node's vnode numbers would have only a few remainders.
-//! Vnodes are assigned to shards by remainder, so some of the node's shards would own nothing.
+//! Positions carry unequal load: a node next to a long stretch of nodes from one other rack replicates all their keys.
+//! So the nodes of a rack rotate their positions from one repetition to the next.
 //!
-//! The result must never change. Data directories that are restored from backups create their cluster anew, and each
-//! must get the vnodes that it had. [`super::bits_for_even_shards`] evens out the load of the shards without changing
-//! this algorithm.
+//! The cycle is also shifted by one vnode at several points around the ring. A vnode's shard is its number modulo the
+//! shard count. Without the shifts, a node's vnodes would land on only some of its shards.
+//!
+//! The result must never change. A restore from backup creates the cluster again, and each data directory must get its
+//! original vnodes. [`super::bits_for_even_shards`] evens out the load of the shards without changing this algorithm.
 
 use super::{RingNode, VNodeBits};
 
 /// The nodes of one rack, as indices.
 type Rack = Vec<u16>;
 
-/// One position in the sequence of nodes that assigns the vnodes of a new ring. The sequence has a position for each
-/// node, and repeats around the ring.
+/// One slot in the repeating pattern that assigns a new ring's vnodes to nodes. The pattern has one slot per node.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The index of the rack whose nodes take this position in the sequence that repeats around the ring.
+    /// The index of the rack that fills this slot of the vnode assignment pattern.
     rack: usize,
-    /// The rank of this position among the positions that belong to the same rack.
+    /// The index of this slot among its rack's slots in the vnode assignment pattern.
     member: usize,
 }
 
@@ -37,27 +36,27 @@ pub(super) fn assign_vnodes(bits: VNodeBits, nodes: &[RingNode]) -> Vec<u16> {
     (0..bits.count())
         .map(|vnode| {
             let (cycle, place) = (vnode / places.len(), vnode % places.len());
-            // The last repetition of the node cycle may be incomplete. It gets the same shift as the repetition before
-            // it.
+            // Shift the node pattern as it repeats around the ring. An incomplete last repetition keeps the shift of
+            // the previous one.
             let moved = cycle.min(cycles - 1) * moves / cycles;
             node_at(places[(place + moved) % places.len()], cycle, &racks)
         })
         .collect()
 }
 
-/// Returns the node that owns one vnode of a new ring. A sequence of positions repeats around the ring, and the vnode
-/// is at position `place` in repetition number `cycle`.
+/// Returns the owner of one vnode in a new ring. Owners follow a pattern that repeats around the ring. The vnode is at
+/// slot `place` in repetition number `cycle`.
 ///
-/// The nodes of a rack rotate through that rack's positions, at a different rate for each rack. Neighbours therefore
-/// vary, and a failed node's requests spread over many nodes.
+/// The nodes of a rack rotate through that rack's slots, at a different rate for each rack. Neighbours therefore vary,
+/// and a failed node's requests spread over many nodes.
 fn node_at(place: Place, cycle: usize, racks: &[Rack]) -> u16 {
     let rack = &racks[place.rack];
     let change = cycle + cycle / rack.len() * place.rack;
     rack[(place.member + change) % rack.len()]
 }
 
-/// Builds the node sequence that repeats around the ring: one position for each node, with each rack's positions spread
-/// evenly.
+/// Builds the repeating pattern that assigns vnodes to nodes. It has one slot per node, and each rack's slots are
+/// evenly spaced.
 fn order_cycle(racks: &[Rack], nodes: usize) -> Vec<Place> {
     let mut places: Vec<Option<Place>> = vec![None; nodes];
     for (rack, members) in racks.iter().enumerate() {

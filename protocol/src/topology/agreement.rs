@@ -104,9 +104,8 @@ struct PendingChange {
 struct Proposal {
     ballot: TopologyBallot,
     by: Voters,
-    /// The latest topology that is known to be decided. When all members vote on this proposal, the voters are taken
-    /// from this topology. A node that joins in a later topology cannot be a voter, because it may not know yet that it
-    /// is a member.
+    /// The latest topology that is known to be decided. If all members vote on this proposal, this topology defines who
+    /// they are. Nodes that join later cannot vote, because they may not know yet that they are members.
     known: Topology,
     /// The topology from which this proposal is derived, by applying the oldest pending change request.
     base: Topology,
@@ -114,8 +113,7 @@ struct Proposal {
     wanted: Topology,
     /// The topology being proposed: `wanted`, or a topology that a voter has accepted in an earlier ballot.
     topology: Topology,
-    /// The earlier Paxos ballot in which a voter accepted `topology`, or the default ballot if no voter has accepted
-    /// it.
+    /// The earlier Paxos ballot under which a voter accepted `topology`. The default ballot means that no voter did.
     taken: TopologyBallot,
     is_accepting: bool,
     heard: BTreeSet<NodeId>,
@@ -166,8 +164,8 @@ impl Agreement {
 
     /// Requests a change. Its outcome is reported under `id`.
     pub fn request(&mut self, id: u64, change: TopologyChange, now: Instant, actions: &mut Vec<AgreementAction>) {
-        // Changes that all members vote on go first in the queue, because changes that need the keepers (the regular
-        // voters) might never complete.
+        // Queue changes decided by all members ahead of those decided by the regular voters (keepers). The regular
+        // voters may be lost, and would then block the queue.
         let waits_for_keepers = |pending: &PendingChange| pending.change.by() == Voters::Keepers;
         let place = match change.by() {
             Voters::Keepers => self.pending.len(),
@@ -397,8 +395,8 @@ impl Agreement {
         }
         proposal.heard.insert(from);
         match accepted {
-            // In a recovery, where all members vote, a promise can carry a topology of another epoch: the latest one
-            // that its sender knows or has accepted.
+            // This happens in a recovery, when all members vote instead of the regular voters. A promise then carries
+            // the latest topology that its sender knows or has accepted, which can be of another epoch.
             Some((taken, topology)) if topology.epoch != proposal.topology.epoch => {
                 if taken == TopologyBallot::default() && proposal.known.epoch < topology.epoch {
                     proposal.known = topology.clone();
@@ -430,8 +428,8 @@ impl Agreement {
         proposal.heard.insert(from);
         let topology = proposal.topology.clone();
         if self.is_enough() {
-            // Announce the decision to the next keepers (voting members), to removed members and to some other members.
-            // The rest notice the new epoch in later messages and request the topology.
+            // Announce the decision to the new topology's voters, to removed members and to some other members. The
+            // rest see the new epoch in later messages, and then request the topology.
             let members = |topology: &Topology| topology.members.iter().map(Member::id).collect::<Vec<_>>();
             let mut gone = members(&self.durable_state.topology);
             gone.retain(|member| topology.member(*member).is_none());
@@ -453,8 +451,8 @@ impl Agreement {
             return self.end_recovery(now, actions);
         }
         self.asked_until = Instant(0);
-        // Drop a pending join if that member has since left, perhaps in an epoch that this node has missed. An old
-        // request must not bring the member back. A node that still wants to join asks again.
+        // Drop a pending join request if that member has since left, perhaps in an epoch that this node skipped. A
+        // stale request must not bring the member back. A node that still wants to join asks again.
         let known = &self.durable_state.topology;
         let has_missed_some = known.epoch + 1 < topology.epoch;
         let joining = self.pending.iter().filter_map(|pending| match &pending.change {

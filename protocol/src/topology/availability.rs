@@ -14,8 +14,7 @@ use crate::wire::request::{Level, QuorumKind};
 pub struct Availability {
     /// The number of virtual nodes that lack a reachable majority of replicas for at least one keyspace.
     pub vnodes_below_quorum: usize,
-    /// The number of additional nodes that can fail at the same time, whichever they are, without any key losing a
-    /// majority of its replicas.
+    /// How many more nodes can fail at once, in the worst case, while every key keeps a majority of its replicas.
     pub spare_nodes: usize,
     /// True if a majority of each key's replicas still answers when any one rack fails.
     pub has_spare_rack: bool,
@@ -38,7 +37,8 @@ pub struct RefusedDefault {
 struct Worst {
     copies: u8,
     answering: u8,
-    /// The number of reachable nodes that are replicas or can store hints in place of a replica.
+    /// The number of reachable nodes that count towards a sloppy quorum: replicas, and fallback nodes that can store
+    /// hints.
     standing_in: u8,
     /// How many more replicas answer than a majority requires.
     spare: u8,
@@ -103,7 +103,8 @@ fn serve(list: &[NodeId], answering: &[bool], size: u8, racks: &BTreeMap<NodeId,
     }
 }
 
-/// Returns the keyspace's default consistency levels that cannot be met in its least available virtual node.
+/// Returns those of the keyspace's default consistency levels that cannot be met. `worst` describes its least available
+/// virtual node.
 fn refused(keyspace: &Keyspace, worst: Worst) -> Vec<RefusedDefault> {
     if keyspace.policy == ConflictPolicy::Register {
         return Vec::new(); // Registers always use majorities.

@@ -52,8 +52,9 @@ impl BackupSchedule {
         (now_millis - now_millis.saturating_sub(offset) % every).max(self.since_millis)
     }
 
-    /// Returns the time at which the next backup is overdue: two intervals plus `grace` after `good_millis`, the start
-    /// of the last good backup. `grace` is capped at one interval.
+    /// Returns the time at which the next backup becomes overdue: `good_millis` plus two intervals plus `grace`.
+    /// `good_millis` is the start of the last good backup; the time at which the schedule was set counts instead if it
+    /// is later. `grace` is capped at one interval.
     pub fn overdue_at(&self, good_millis: u64, grace: Duration) -> u64 {
         let every = millis(self.every_seconds);
         let grace = every.min(grace.as_millis() as u64);

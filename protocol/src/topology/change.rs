@@ -22,8 +22,8 @@ use crate::wire::request::Level;
 /// A topology change that an operator or a member requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TopologyChange {
-    /// Adds a member that owns no keys yet, or gives an existing member a new data directory or address. To replace the
-    /// directory, [`Member::since`] must equal the value that the topology records for the member.
+    /// Adds a member that owns no keys yet, or updates an existing member's data directory or address. Replacing the
+    /// directory is a compare-and-set: [`Member::since`] must match the member's current entry in the topology.
     Join(Member),
     /// Starts moving keys towards the ring `goal`. If keys are already moving, the new goal replaces the old one.
     Begin {
@@ -34,7 +34,7 @@ pub enum TopologyChange {
     /// Replaces the current ring with the next one, after all keys have moved. If the goal has another step, that step
     /// begins.
     Finish {
-        /// The topology epoch in which all keys were found to have reached their new replicas.
+        /// The topology epoch in which the check passed that all keys have reached their new replicas.
         epoch: u64,
     },
     /// Aborts the ring change: keys stop moving, and the current ring stays.
@@ -48,21 +48,20 @@ pub enum TopologyChange {
         /// The data directories ([`Member::disk`]) of the lost members. A member that has returned with another
         /// directory is not affected.
         disks: Vec<u64>,
-        /// If true, the lost members' copies stop counting towards quorums. Keys with too few copies left are then
-        /// served from the remaining copies.
+        /// If true, quorums ignore the lost members' replicas. Keys that would otherwise lack a quorum are then served
+        /// from the remaining replicas.
         writes_off: bool,
         /// The nodes that vote on this change: normally the keepers (the regular voters), but all members if too many
         /// keepers are lost.
         by: Voters,
     },
-    /// Restores the voting rights of members whose data directories were copied, restored or moved to other disks, and
-    /// so have new IDs. Each pair holds the ID that the topology records for a directory, and the directory's current
-    /// ID.
+    /// Restores the voting rights of members whose data directories have new IDs. A directory gets a new ID when it is
+    /// copied, restored or moved to another disk. Each pair is (ID in the topology, current ID).
     Readmit {
         copies: Vec<(u64, u64)>,
     },
-    /// Ends an unfinished recovery. A recovery is a vote of all members on a much higher epoch; it is unfinished if it
-    /// got Paxos promises but no decision. The cluster advances to that epoch without declaring any member lost.
+    /// Ends a recovery that collected Paxos promises but reached no decision. A recovery is a vote of all members on a
+    /// much higher topology epoch. The cluster advances to that epoch without declaring any member lost.
     EndRecovery {
         epoch: u64,
     },
@@ -81,13 +80,13 @@ pub enum TopologyChange {
     },
     /// Frees the names of dropped keyspaces for reuse, once no member has any of their keys.
     FreeNames {
-        /// The topology epoch in which all members were found to have no keys of the dropped keyspaces left.
+        /// The topology epoch in which the check passed that no member still has keys of the dropped keyspaces.
         epoch: u64,
     },
     /// Starts the next round of tombstone expiry ([`super::sweeps`]). All members must be fully repaired and hold no
     /// hints.
     Sweep {
-        /// The epoch in which all members were found ready for the tombstone sweep.
+        /// The topology epoch in which all members were ready for this round of tombstone garbage collection.
         epoch: u64,
         time: Hlc,
     },
@@ -97,7 +96,7 @@ pub enum TopologyChange {
         /// The access settings at the time of the request, to detect a concurrent change.
         known: Access,
         wanted: Access,
-        /// The node keys for the members that have none yet, by data directory ([`Member::disk`]).
+        /// The TLS keys for members that have none yet, each with the member's data directory ID ([`Member::disk`]).
         keys: Vec<(u64, NodeKey)>,
     },
     /// Replaces the backup schedule, or removes it if `None`. Requires that no member runs version 0.1.0.
@@ -108,8 +107,8 @@ pub enum TopologyChange {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Voters {
     Keepers,
-    /// A majority of the members must agree. It must include a majority of the keepers (the regular voters), or all
-    /// keepers that are not declared lost.
+    /// A majority of all members must agree. That majority must include most of the regular voters (keepers), or all of
+    /// them that are not declared lost.
     Members,
     /// All members that are not declared lost must agree, however few they are. The operator has confirmed that the
     /// lost members are switched off.
@@ -125,8 +124,8 @@ pub enum ChangeError {
     /// The member's data directory was declared lost. Its data may be older than what the cluster has since agreed on.
     #[error("the data directory of {name} was declared lost; start the node with an empty directory and --join")]
     GivenUp { name: String },
-    /// The request to join with a new data directory is outdated. The member's directory was replaced again while the
-    /// request was pending, and the request would undo that.
+    /// A request to replace a member's data directory is stale. The directory was replaced again in the meantime, and
+    /// this request would undo that.
     #[error("the data directory of {name} was replaced again while this change was pending")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
@@ -200,7 +199,7 @@ pub enum ChangeError {
     #[error("limit reached: a cluster can have at most {max} {what}")]
     TooMany {
         what: &'static str,
-        /// The limit on the number of items of the kind that `what` names.
+        /// The maximum allowed number of items; `what` names their kind.
         max: usize,
     },
     /// The members and vnode owners do not form a valid ring.
@@ -301,8 +300,8 @@ impl Topology {
         if self.lost(wanted).is_some() {
             return Err(ChangeError::GivenUp { name: wanted.name.clone() });
         }
-        // Fall back to the TLS key already recorded for this data directory. The request may come from a node that does
-        // not know yet that the members have keys.
+        // If the request has no TLS key, use the one already recorded for this data directory. The requesting node may
+        // not know yet that the members use TLS keys.
         let known_key = self.members.iter().find(|known| known.disk == wanted.disk).and_then(|known| known.key);
         let key = wanted.key.filter(|_| self.has_keys()).or(known_key);
         if self.has_keys() && key.is_none() {
@@ -315,8 +314,8 @@ impl Topology {
             Ok(known) if is_same(&self.members[known]) => {
                 return Err(ChangeError::MemberExists { name: member.name });
             }
-            // Reject an outdated join request. It would restore a lost data directory as the member's current one, and
-            // so take the vote away from a keeper (voting member).
+            // Reject a stale join request. It would put a lost data directory back into the topology. If the member is
+            // a voter, it could then not vote from its actual directory.
             Ok(known) if self.members[known].disk != member.disk && self.members[known].since != wanted.since => {
                 return Err(ChangeError::TakenBefore { name: member.name });
             }
@@ -344,8 +343,8 @@ impl Topology {
     }
 
     fn give_up(&mut self, disks: &[u64], is_written_off: bool, by: Voters) -> Result<(), ChangeError> {
-        // Only data directories that are still in the topology count as lost. A member is not lost if it has since
-        // rejoined with an empty directory, or was about to when the keepers (voting members) failed.
+        // Declare only those data directories lost that are still in the topology. This spares a member that has since
+        // rejoined with an empty directory, or was about to rejoin when the voters failed.
         let lost: Vec<u64> =
             self.members.iter().map(|member| member.disk).filter(|disk| disks.contains(disk)).collect();
         let is_done =

@@ -75,7 +75,8 @@ impl Topology {
         Ok(goal)
     }
 
-    /// Returns the vnode copies that must move to reach `goal`, for the keyspace that needs the most moves.
+    /// Returns the data transfers needed to reach `goal`, one per vnode copy. If keyspaces differ, the result is for
+    /// the one that needs the most transfers.
     ///
     /// # Errors
     /// A step of `goal` does not form a valid ring.

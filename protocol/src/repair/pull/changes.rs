@@ -22,9 +22,8 @@ pub(super) struct ChangePull {
     position: PullPosition,
     /// The token range that is still to be fetched.
     rest: TokenRange,
-    /// The recently written local objects, which the other replica need not send. The first element lists each object's
-    /// token and hash. The second element is the last token that this list covers; the list begins at the start of
-    /// `rest`.
+    /// The recently written local objects, which the source replica need not send, as (token, hash) pairs. The list
+    /// covers the tokens from the start of `rest` through the second element.
     named: Option<(Vec<(Token, u64)>, Token)>,
 }
 
@@ -33,15 +32,16 @@ impl ChangePull {
         ChangePull { position, rest: tokens, named: None }
     }
 
-    /// Builds the next request for the other replica's recent writes. Returns `None` if the recently written local
-    /// objects must be listed first, because the request contains their hashes.
+    /// Builds the next incremental repair request. The request includes the hashes of recently written local objects.
+    /// Returns `None` if a scan must collect those hashes first.
     pub(super) fn ask(&self) -> Option<ChangeAsk> {
         let (marks, last) = self.named.as_ref()?;
         let known = marks.iter().filter(|(token, _)| self.rest.first <= *token).map(|(_, mark)| *mark).collect();
         Some(ChangeAsk { cursor: self.position.cursor, tokens: TokenRange { last: *last, ..self.rest }, known })
     }
 
-    /// Creates the scan that lists the hashes of recent local objects for the next requests.
+    /// Creates a scan that collects the hashes of recently written local objects. Incremental repair requests include
+    /// them, so that the source replica can skip those objects.
     pub(super) fn naming(&self, cx: &Context<'_>) -> ChangeScan {
         ChangeScan::naming(self.position.own, self.rest, cx.now.instant)
     }
@@ -50,9 +50,8 @@ impl ChangePull {
         self.named = Some(scan.into_names());
     }
 
-    /// Removes the tokens that an answer has covered from the range still to be fetched. `next` is the first token not
-    /// covered, or `None` if the whole request was covered. Returns whether any tokens remain, or `None` if the answer
-    /// made no progress.
+    /// Shrinks the token range still to be fetched, after an answer. `next` is the token at which the answer stopped,
+    /// or `None` if it was complete. Returns whether any tokens remain, or `None` if the answer made no progress.
     fn advance(&mut self, next: Option<Token>) -> Option<bool> {
         let (_, last) = *self.named.as_ref()?;
         match next {
@@ -95,8 +94,8 @@ pub(crate) fn on_changes(
     }
     let Some(changes) = &mut pull.changes else { return };
     if is_behind {
-        // Keep the old local position, so that the next pull lists the same local objects again. The source is about to
-        // fetch them, which gives them new log records there.
+        // The source replica is behind, and is about to fetch our recent objects. They will then look new in its log.
+        // Keep the old local log position, so that the next repair again tells it to skip them.
         pull.own = changes.position.own;
     }
     match changes.advance(next) {
@@ -117,8 +116,8 @@ impl Pull {
         }
     }
 
-    /// Returns the log positions from which the next incremental repair continues, to be saved once all of this pull's
-    /// merges are durable. Returns `None` if the source replica provides no cursor.
+    /// Returns the log positions from which the next incremental repair resumes, or `None` if the source replica
+    /// provides no cursor. Save them only after everything merged in this session is durable.
     pub(super) fn reached(&self) -> Option<PullPosition> {
         Some(PullPosition { cursor: self.source_state?.cursor?, own: self.own })
     }

@@ -14,9 +14,9 @@ use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
-/// The threshold for importing a Merkle tree node's objects in bulk instead of merging them. It is the minimum ratio of
-/// the other replica's object count in that node to the local count. Requiring a local count of zero would not work,
-/// because a new replica accepts writes before it receives the older objects.
+/// Repair imports a token range in bulk, without merging, if the source replica has at least this many times as many
+/// objects there. Requiring an empty local range would not work, because a new replica accepts writes before it
+/// receives the older objects.
 const FILL_OVER: u32 = 3;
 
 /// Continues a pull with the result of its scan of the local store.
@@ -76,9 +76,9 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let (parts, own, theirs) = (core::mem::take(parts), core::mem::take(own), core::mem::take(theirs));
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
     let (bits, vnode) = (cx.state.view.ring.bits(), pull.task.group.vnode);
-    // A bulk fill is safe in two cases. In a wounded range (one with lost data), only pulls write and no request reads.
-    // On a future replica, which already accepts writes, a write can hide an older object that the fill brings later,
-    // but the second pull finds that object.
+    // A bulk import is safe in two cases. First, in a range with lost data, only repair writes and no request reads.
+    // Second, on a joining replica, a concurrent write can hide an older imported object, but the follow-up repair
+    // finds it.
     let is_coming = !cx.state.view.is_present(pull.task.group);
     let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));
     let may_fill = pull.task.may_fill && (is_recovering || is_coming);
@@ -90,12 +90,12 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
-    /// True if this repair pull should delete old local objects that the source replica lacks. That requires a local
-    /// data loss, and a source that is an intact replica in the current ring. "Old" means unchanged since the
-    /// second-to-last round of tombstone expiry (sweep).
+    /// True if this repair session should delete old local objects that the source replica lacks. This replica must
+    /// have lost data, and the source must be an intact replica in the current ring. "Old" means unchanged since the
+    /// second-to-last round of tombstone garbage collection.
     ///
-    /// Every intact replica had all objects of that age. If such a replica lacks one, the object has since been
-    /// replaced or purged. The local copy then exists only because the data loss has brought it back.
+    /// Every intact replica has received all objects of that age. If the source lacks one, it has since been replaced
+    /// or purged. The local copy was then resurrected by the data loss.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
         let placement = cx.state.view.placement(self.task.group);
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
@@ -133,7 +133,8 @@ impl Pull {
             }
             let is_small = objects <= FEW_OBJECTS || (*own_mark == 0 && objects <= WANTED_OBJECTS);
             if is_small || child.level() == PART_LEVEL_MAX {
-                // If the source has far fewer objects, receiving all of them costs less than listing the local ones.
+                // Decide whether to send the local hashes, so that the source can skip those objects. If it has far
+                // fewer objects, receiving all of them is cheaper.
                 let names_own = *own_mark != 0 && (has_doubts || own.objects / 4 <= theirs.objects);
                 self.wanted_nodes.push(WantedNode { part: child, objects, names_own });
             } else {

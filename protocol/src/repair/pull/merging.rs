@@ -1,8 +1,8 @@
-//! Merges the objects that repair fetches from another replica (the source), or collects them for bulk import into an
-//! empty range.
+//! Handles the objects that repair fetches from another replica (the source). They are merged, or batched for bulk
+//! import into an empty range.
 //!
-//! A source that has lost data may hold deleted objects that have reappeared. Its old objects are therefore accepted
-//! only if no more reliable source is known.
+//! A data loss may have resurrected deleted objects on the source. Old objects from such a source are therefore
+//! accepted only if no more reliable source is known.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -20,11 +20,11 @@ use crate::replica::{self, PulledBy};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
-/// Handles a batch of objects that a repair pull has fetched from another replica (the source).
+/// Handles a batch of objects that repair has fetched from another replica (the source).
 ///
-/// The request named some Merkle tree nodes and the hashes of local objects. `unknown` lists those hashes for which the
-/// source has no object. The batch may be incomplete for the last `left` of those tree nodes. `lsns` holds the objects'
-/// log sequence numbers at the source, if the source sends them.
+/// The request listed Merkle tree nodes to fetch, and hashes of local objects to skip. `left` counts the tree nodes at
+/// the end of the request that may be incomplete. `unknown` holds the hashes that match no object at the source. `lsns`
+/// holds the objects' log sequence numbers at the source, if it sends them.
 pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -98,8 +98,8 @@ pub(super) fn take_in(
     }
 }
 
-/// Adds received objects to the batch for a bulk import. Objects that a merge would refuse are skipped and left to the
-/// follow-up repair pull.
+/// Adds received objects to the bulk import batch. Skips any object that a normal merge would refuse; the repair that
+/// follows the import deals with it.
 fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     pull.has_filled = true;
@@ -122,7 +122,7 @@ fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight
     ingest::proceed(cx);
 }
 
-/// Passes the queued merge results to their pulls, and continues each pull whose merges are all done.
+/// Delivers the queued merge results to their repair sessions. A session resumes once all its merges are done.
 pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some((ticket, outcome)) = cx.state.repair.merged.pop() {
         let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
@@ -151,21 +151,21 @@ fn is_of_one(refusal: Refusal) -> bool {
 }
 
 impl Pull {
-    /// Returns the position in the source replica's log up to which incremental repair should already have delivered
-    /// every object. Returns `None` if that is unknown.
+    /// Returns how far incremental repair has covered the source replica's log, or `None` if that is unknown. Every
+    /// object up to this position should already be stored locally.
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
-        // A pull in which a write was refused will fail and keep no repair cursor, so it reports no position as
-        // covered.
+        // If a local write was refused, this session will fail and save no cursor. It then cannot claim to have covered
+        // any of the source's log.
         let claims = self.is_caught_up && self.refusal.is_none();
         (claims && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
     }
 
-    /// True if this repair pull accepts old objects from its source replica. "Old" means unchanged since the
-    /// second-to-last round of tombstone expiry (sweep).
+    /// True if this repair session accepts old objects from its source replica. "Old" means unchanged since the
+    /// second-to-last round of tombstone garbage collection.
     ///
-    /// On a source that has lost data, such objects may be deleted ones that have reappeared. They are then accepted
-    /// only if this replica has lost data too and knows no intact replica.
+    /// If the source has lost data, its old objects may be resurrected deletes. They are then accepted only if this
+    /// replica has lost data too and knows no intact replica.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, rounds, .. } = &cx.state.repair;
         let group = self.task.group;

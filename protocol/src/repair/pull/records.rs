@@ -15,11 +15,11 @@ use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 
 impl Pull {
-    /// Returns the next token range to request as raw stored records for a bulk import. Returns `None` if no range is
+    /// Returns the next token range to request in on-disk format, for a bulk import. Returns `None` if no range is
     /// left, or if the source replica must send decoded objects instead.
     ///
-    /// Raw records are requested only from a source that has provided a repair cursor. Only such a source is known to
-    /// support the request, and to have no old objects that would have to be filtered out.
+    /// The on-disk format is used only if the source has provided a repair cursor. That proves that it supports the
+    /// request, and that none of its old objects need to be filtered out.
     pub(super) fn next_records(&mut self, bits: VNodeBits) -> Option<TokenRange> {
         self.source_state?.cursor?;
         if self.filling.is_none() {
@@ -59,8 +59,8 @@ pub(crate) fn on_records(
     }
     pull.filling = next.map(|next| TokenRange { first: next, ..asked });
     (pull.has_filled, pull.record_bytes) = (true, pull.record_bytes + records.len());
-    // Extend the deadline in proportion to the bytes received. It is meant to catch slow sources, and must not
-    // interrupt the fill of a large virtual node.
+    // Extend the deadline in proportion to the bytes received. The deadline should catch a slow source, not interrupt
+    // the bulk import of a large virtual node.
     pull.end = pull.end + PULL_ANSWER_MIN.mul_f64(records.len() as f64 / OBJECTS_ANSWER_BYTES as f64);
     let (now, repair) = (cx.now.instant, &mut cx.state.repair);
     cx.state.stats.repair_moved_bytes += records.len() as u64;

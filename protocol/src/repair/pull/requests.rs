@@ -1,4 +1,5 @@
-//! Chooses a pull's next request: which Merkle tree nodes to compare, list, fetch or fill in bulk.
+//! Chooses the next request of an anti-entropy repair session: which Merkle tree nodes to compare, list, fetch or
+//! import in bulk.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,8 @@ pub(super) struct WantedNode {
     pub(super) part: TreeNode,
     /// The estimated number of objects under the tree node.
     pub(super) objects: u32,
-    /// True if the request for this tree node's objects lists the hashes of the local objects, so that the other
-    /// replica can skip them.
+    /// If true, the request for this tree node includes the hashes of the local objects, so that the source replica can
+    /// skip them.
     pub(super) names_own: bool,
 }
 
@@ -35,8 +36,8 @@ pub(super) enum Step {
     Fetch(Vec<Wanted>, u16),
     FetchRecords(TokenRange),
     Settle,
-    /// Ends the repair pull after it has fetched the data for a bulk import. The pull runs again once the store has
-    /// written that data.
+    /// Ends the repair session, which has fetched all data for a bulk import. It runs again once the store has written
+    /// that data.
     Leave,
 }
 
@@ -65,8 +66,8 @@ impl Pull {
         if !self.fills.is_empty() {
             return self.next_fills();
         }
-        // Fetch the known differences before comparing more tree nodes. This bounds both the fetch list and the compare
-        // list.
+        // Compare more tree nodes only while few known differences are waiting to be fetched. This bounds the length of
+        // both work lists.
         let may_look = self.begun.is_none() && self.wanted_nodes.len() < WANTED_PARTS_MAX;
         if may_look && !self.parts.is_empty() {
             let rest = self.parts.len().saturating_sub(COMPARE_PARTS_MAX);
@@ -76,8 +77,8 @@ impl Pull {
             return Step::Compare(parts);
         }
         if self.wanted_nodes.is_empty() && !self.has_filled {
-            // Fetch the tree nodes with damaged objects separately, because other requested tree nodes may contain
-            // them.
+            // Fetch the tree nodes with corrupt objects last and on their own, because they may overlap other requested
+            // tree nodes.
             self.wanted_nodes = core::mem::take(&mut self.damaged);
         }
         let mut wanted_nodes = Vec::new();
@@ -128,8 +129,8 @@ impl Pull {
         Step::Fetch(wanted, OBJECTS_ANSWER_MAX as u16)
     }
 
-    /// Builds the request for all objects of the tree node `part`, except those with a `known` hash and those already
-    /// received.
+    /// Builds the request for the objects under the Merkle tree node `part`. It excludes objects whose hash is in
+    /// `known`, and objects already received.
     pub(super) fn want(&self, part: TreeNode, mut known: Vec<u64>) -> Wanted {
         if let Some((_, had)) = self.begun.as_ref().filter(|(begun, _)| *begun == part) {
             known.extend(had);
@@ -137,9 +138,9 @@ impl Pull {
         Wanted { part, known }
     }
 
-    /// Requeues the Merkle tree nodes for which the other replica's answer may be incomplete. These are the last `left`
-    /// elements of the sorted `wanted_nodes`. Returns false if the repair makes no progress, because that replica
-    /// announces more objects but sends no new ones.
+    /// Requeues the Merkle tree nodes that the source replica may not have sent in full: the last `left` of the sorted
+    /// `wanted_nodes`. Returns false if repair is stuck, because the source announces more objects but sends no new
+    /// ones.
     pub(super) fn put_back(
         &mut self,
         mut wanted_nodes: Vec<WantedNode>,

@@ -1,5 +1,5 @@
-//! Incremental repair in the scheduler: stores how far each source replica's log has been merged (the repair cursors),
-//! and schedules frequent pulls of the newer changes.
+//! Schedules incremental repair. A repair cursor records how much of another replica's log has been merged. This module
+//! stores the cursors, and schedules frequent fetches of the changes after them.
 
 use super::{PullTask, RepairScheduler};
 use crate::limits::CURSOR_INTERVAL;
@@ -12,10 +12,11 @@ use crate::ticket::Lsn;
 /// The log positions that record how far a replica group has been repaired from one source replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PullPosition {
-    /// The position in the source's log up to which all its objects are durably merged into this replica.
+    /// A position in the source replica's log. All its objects up to that position are durably merged into this
+    /// replica.
     pub(crate) cursor: RepairCursor,
-    /// A position in the local log. The next repair pull sends the hashes of the local objects written after it. The
-    /// source replica has probably received the same writes, and can then leave them out of its answer.
+    /// A position in the local log. The next repair sends the hashes of the local objects written after this position.
+    /// The source replica probably has the same writes, and can omit them from its answer.
     pub(crate) own: Lsn,
 }
 
@@ -38,7 +39,7 @@ impl RepairScheduler {
         self.pairs[self.places_of(group.vnode)].iter().all(|pair| pair.group != group || pair.position.is_some())
     }
 
-    /// True if this replica knows that it may lack something which `source` has.
+    /// True if this replica is known to need a repair of `group` from `source`, because it may have missed writes.
     pub(crate) fn is_behind(&self, group: ReplicaGroup, source: NodeId) -> bool {
         self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled)
     }

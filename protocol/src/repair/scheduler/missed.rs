@@ -21,10 +21,9 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues repair pulls because a peer's shard has failed to report which of its writes this replica missed. That
-    /// shard may have coordinated writes to any key in its virtual nodes, even keys that it does not replicate. All
-    /// those virtual nodes are therefore pulled from every other replica. `shards` is the shard count of the peer's
-    /// node.
+    /// Schedules repair when `peer` reports that this replica may have missed writes, without saying which. The peer
+    /// shard may have coordinated writes to any key in its virtual nodes, even keys that it does not replicate. So all
+    /// those virtual nodes are repaired from every other replica. `shards` is the shard count of the peer's node.
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
@@ -39,16 +38,16 @@ impl RepairScheduler {
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
     }
 
-    /// Records that `peer` is coordinating a change of a register without being one of its replicas. Such a peer may
-    /// coordinate changes in any replica group of its shard's virtual nodes.
+    /// Records that `peer` is coordinating a Paxos write to a key that it does not replicate. Such a peer may
+    /// coordinate writes to any key in its shard's virtual nodes.
     pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
         self.outside_coordinators.insert(peer);
     }
 
-    /// Schedules repair after a peer's shard becomes unreachable. This replica may have missed the last writes that the
-    /// peer coordinated, and the peer may never report that. So the replica groups for which the peer coordinated
-    /// writes are pulled from the other replicas. The pulls start after [`COMPARE_AFTER_LOSS`], so that those writes
-    /// have time to reach the other replicas.
+    /// Schedules repair after the shard `peer` becomes unreachable. This replica may have missed the peer's last
+    /// writes, and the peer may never report that. So the replica groups that the peer coordinated are repaired from
+    /// the other replicas. Repair waits for [`COMPARE_AFTER_LOSS`], so that those writes can reach the other replicas
+    /// first.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         let is_outside = self.outside_coordinators.remove(&peer);
         let is_coordinated =

@@ -12,27 +12,27 @@ pub(super) struct Pair {
     /// True if a repair pull from this source replica has succeeded. Reset when this replica restarts or may have
     /// missed writes.
     pub(super) is_pulled: bool,
-    /// True if the replica group was repaired from this source replica while the source was intact (had no unrepaired
-    /// data loss). Reset by each round of tombstone expiry (sweep) and each change of replicas.
+    /// True if the replica group was repaired from this source at a time when the source had no unrepaired data loss.
+    /// Reset by each tombstone garbage collection and each change of replicas.
     pub(super) is_heard_whole: bool,
-    /// True if the group is wounded (has lost data locally) and must still be pulled from this source.
+    /// True if this replica has lost data in the replica group, and must still repair it from this source.
     pub(super) is_owed: bool,
-    /// If set, this replica's Paxos voting on the replica group's registers is suspended. The field is cleared when a
-    /// repair pull that started at or after this time succeeds.
+    /// Set while this replica's Paxos voting for the replica group is suspended. Cleared by a successful repair that
+    /// started at or after this time.
     pub(super) mute_until: Option<Instant>,
     /// True if an operator has requested a full comparison that is still pending.
     pub(super) is_asked: bool,
     /// True if the pull is postponed because the source was unreachable.
     pub(super) is_put_off: bool,
     pub(super) is_running: bool,
-    /// True if this repair pull is delayed because the same replica group was being pulled from another replica.
+    /// True if this repair was delayed because the same replica group was being repaired from another source.
     pub(super) is_waiting: bool,
     /// True if the last repair pull imported data in bulk into empty ranges. The next pull must then merge objects one
     /// by one.
     pub(super) is_filled: bool,
     pub(super) patience: u8,
     pub(super) position: Option<PullPosition>,
-    /// The urgency and due time of the pair's queued pull, if any.
+    /// The urgency and due time of the queued repair from this source replica, if any.
     pub(super) queued: Option<(Urgency, Instant)>,
 }
 
@@ -40,16 +40,17 @@ pub(super) struct Pair {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) pairs: usize,
-    /// The number of (replica group, source) pairs that need a repair pull, because writes may have been missed or
-    /// voting on registers is suspended.
+    /// The number of (replica group, source replica) pairs that need repair. Either writes may have been missed, or
+    /// Paxos voting is suspended.
     pub(crate) behind: usize,
-    /// The number of (replica group, source) pairs that must be pulled before this replica votes on their registers
-    /// again.
+    /// The number of (replica group, source replica) pairs that must be repaired before this replica resumes Paxos
+    /// voting for them.
     pub(crate) mute: usize,
-    /// The number of (replica group, source) pairs that need a repair pull but whose source replica is unreachable.
+    /// The number of (replica group, source replica) pairs whose repair is postponed because the source is unreachable.
     /// They are also counted in `behind`.
     pub(crate) put_off: usize,
-    /// The number of (replica group, source) pairs with a pending comparison that an operator has requested.
+    /// The number of (replica group, source replica) pairs still waiting for a full comparison requested by an
+    /// operator.
     pub(crate) asked: usize,
     /// The number of (replica group, source) pairs that have a repair cursor.
     pub(crate) cursors: usize,

@@ -26,16 +26,16 @@ impl RecordExport {
         RecordExport { tokens, reserved: 0, page: None }
     }
 
-    /// Returns an empty page that does not advance the transfer. It is sent when there is no memory for records, and
-    /// the peer retries later.
+    /// Returns an empty page, which makes the peer request the same range again later. Sent when no memory is available
+    /// for the data.
     fn no_progress(&self) -> RecordPage {
         RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
     }
 }
 
 impl StoreScan {
-    /// Asks the store for a page of records, if this scan exports records and has no page yet. Returns true if the
-    /// store was asked.
+    /// Asks the store for a page of raw data for a peer's bulk import. Does nothing for other kinds of scan, or if the
+    /// page is already there. Returns true if the store was asked.
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
         let bytes_max = cx.state.repair.fill_limiter.page_bytes();
@@ -64,11 +64,12 @@ pub(crate) fn exported(
     let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
     let Task::Export(export) = &mut scan.task else { return };
     let repair = &mut cx.state.repair;
-    // If the page ends before the range does, the store has read the full reserved size, including records that it
-    // skipped. Charge the rate limiter for that size.
+    // If the page ends before the range does, the store has read its full byte budget, counting skipped records. Charge
+    // the rate limiter for the whole budget.
     let bytes = records.len().max(if next.is_some() { export.reserved } else { 0 });
     repair.fill_limiter.spend(0, 0, bytes as u64, cx.now.instant);
-    // If the records are too large for a message, send none. The comparison that follows the bulk fill transfers them.
+    // If the records do not fit in a message, send none. The Merkle tree comparison after the bulk import transfers
+    // them.
     let records = if records.len() <= RECORDS_BYTES_MAX { records } else { Bytes::new() };
     let excess = records.len().saturating_sub(export.reserved);
     export.page = Some(match take_room(&mut repair.surveys, scan.requester, scan.group, excess) {

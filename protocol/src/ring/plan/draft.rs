@@ -1,8 +1,8 @@
-//! A ring during planning: the owner of each vnode, and the copies that each node stores.
+//! The ring planner's working copy of a ring: the owner of each vnode, and the copies that each node stores.
 //!
-//! A preference list is built by walking the ring forwards, so changing a vnode's owner also changes the lists of some
-//! preceding vnodes. These are found by going backwards until a list is unchanged. A change therefore costs the same in
-//! a ring of any size.
+//! A preference list is built by walking the ring forwards. So changing a vnode's owner also changes the lists of some
+//! preceding vnodes. The update walks backwards and stops at the first unchanged list. Its cost therefore does not
+//! depend on the size of the ring.
 
 use super::quota::{Quota, UNIT};
 use crate::limits::REPLICAS_MAX;
@@ -11,21 +11,20 @@ use crate::limits::REPLICAS_MAX;
 pub(super) type Row = [u16; REPLICAS_MAX];
 const NOBODY: u16 = u16::MAX;
 
-/// The modulus used to balance a node's shards: the planner spreads each node's vnode numbers evenly over the
-/// remainders. A vnode's shard is its number modulo the shard count, so the shards are loaded evenly for every shard
-/// count that divides this modulus.
+/// The number of buckets used to balance a node's shards. The planner spreads each node's vnodes evenly over the
+/// buckets, by vnode number modulo this constant. Vnodes map to shards by modulo too, so any shard count that divides
+/// this constant gets an even load.
 pub(super) const REMAINDERS: usize = 48;
-/// The planner's penalty for loading a node's shards unevenly. Vnodes whose numbers are equal modulo `REMAINDERS` land
-/// on the same shard. When a node gains a vnode, the penalty grows with the number of such vnodes that the node already
-/// owns.
+/// The planner's penalty for loading a node's shards unevenly. Vnodes with the same number modulo `REMAINDERS` land on
+/// the same shard. The more of them a node already owns, the more it costs to add another.
 const CROWD: i64 = UNIT / 2;
 
-/// The first N distinct nodes found when walking the ring forwards from a vnode, where N is the replication factor. The
-/// result for one vnode is derived from the result for the following vnode.
+/// The result of walking the ring forwards from a vnode: the first N distinct nodes, where N is the replication factor.
+/// Each vnode's result is derived from that of the next vnode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Met {
     nodes: Row,
-    /// The first node of each distinct rack found when walking the ring forwards from the vnode.
+    /// The first node found in each rack, in the order of a forward walk around the ring.
     racks: Row,
 }
 
@@ -42,8 +41,8 @@ pub(super) struct Price {
     pub(super) slack: i64,
 }
 
-/// How far a node is from its target numbers of stored copies and owned vnodes, after subtracting the tolerance. One
-/// copy or vnode counts as one [`UNIT`].
+/// A node's deviation from its quotas of stored copies and owned vnodes. Only the part beyond the tolerance counts. The
+/// values are fixed-point: one copy or vnode is one [`UNIT`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Excess {
     pub(super) held: i64,
@@ -135,14 +134,16 @@ impl Draft {
         self.racks[usize::from(node)]
     }
 
-    /// How full the node is relative to its quota. Replicated vnodes count more than owned ones.
+    /// Returns a score for how full the node is, relative to its quota. Replicated vnodes weigh more in it than owned
+    /// ones.
     pub(super) fn fill(&self, node: u16) -> i64 {
         let quota = self.quotas[usize::from(node)];
         (self.held(node) * UNIT * 1_000_000) / quota.held.max(1)
             + (self.owned(node) * UNIT * 10_000) / quota.owned.max(1)
     }
 
-    /// Returns how far the node exceeds its quotas beyond the tolerance. The values are negative if it is below them.
+    /// Returns the node's deviation from its quotas, counting only the part beyond the tolerance. Positive means
+    /// overloaded, and negative means underloaded.
     pub(super) fn excess(&self, node: u16, price: Price) -> Excess {
         let quota = self.quotas[usize::from(node)];
         let held = beyond(self.held(node) * UNIT - quota.held, self.copies_slack(quota, price));
@@ -160,7 +161,8 @@ impl Draft {
     fn cost(&self, node: u16, held: i64, owned: i64, price: Price) -> i64 {
         let quota = self.quotas[usize::from(node)];
         if quota.owned == 0 {
-            // The node must leave, so make anything that it still holds cost more than any other change can.
+            // This node is leaving. Penalize its remaining vnodes so heavily that moving them away outweighs any other
+            // cost.
             return (held + owned * self.owners.len() as i64) * 50 * UNIT;
         }
         let held = beyond(held * UNIT - quota.held, self.copies_slack(quota, price)).abs();
@@ -194,8 +196,8 @@ impl Draft {
         others * REMAINDERS as i64 * CROWD * UNIT / self.quotas[usize::from(node)].owned.max(UNIT) / 2
     }
 
-    /// Adds to `tally` the nodes that would gain or lose copies if `owner` got `vnode`, and returns how many more
-    /// copies would have to move. Returns `None` if two copies of some vnode would move in one step.
+    /// Evaluates giving `vnode` to `owner`. Adds each node's gain or loss of copies to `tally`, and returns the number
+    /// of extra copy transfers. Returns `None` if some vnode would have two copies moving in one step.
     fn tally_copies(&self, vnode: usize, owner: u16, tally: &mut Vec<(u16, i64, i64)>) -> Option<i64> {
         let mut moved = 0;
         for (vnode, met) in self.walks_changed(vnode, owner) {
@@ -235,9 +237,8 @@ impl Draft {
         }
     }
 
-    /// Returns the vnodes that would be affected if `owner` got `vnode`. A vnode's replicas are found by walking the
-    /// ring forwards from it, and it is affected if that walk would find different nodes. Each vnode is returned with
-    /// the nodes that its walk would then find.
+    /// Returns the vnodes whose replica selection would be affected by giving `vnode` to `owner`. Replicas are selected
+    /// by walking the ring forwards. Each vnode comes with the nodes that its walk would then find.
     fn walks_changed(&self, vnode: usize, owner: u16) -> impl Iterator<Item = (usize, Met)> {
         let vnodes = self.owners.len();
         let mut met = self.met_behind(vnode, owner);
@@ -249,9 +250,8 @@ impl Draft {
         walks.take_while(|(vnode, met)| *met != self.met[*vnode])
     }
 
-    /// Returns the nodes that a forward walk around the ring would find if `owner` got `vnode`. The walk starts just
-    /// after `vnode`, goes around the whole ring, and ends at `vnode`. So only the end of the result depends on
-    /// `owner`.
+    /// Returns the nodes that a forward walk around the ring would find, starting just after `vnode`. Assumes that
+    /// `owner` owns `vnode`. The walk reaches `vnode` last, so `owner` affects only the end of the result.
     fn met_behind(&self, vnode: usize, owner: u16) -> Met {
         let mut met = self.met[(vnode + 1) % self.owners.len()];
         let (old, old_rack, rack) = (self.owners[vnode], self.rack(self.owners[vnode]), self.rack(owner));
@@ -266,16 +266,16 @@ impl Draft {
         met
     }
 
-    /// Extends a forward walk around the ring by one vnode at its start. `met` holds the nodes that the walk finds, and
-    /// `owner` owns the added vnode.
+    /// Turns `met`, the nodes found by a forward walk around the ring, into the result for the preceding vnode. `owner`
+    /// is the owner of that vnode.
     fn meet(&self, met: &mut Met, owner: u16) {
         let rack = self.rack(owner);
         meet_first(&mut met.nodes[..self.copies], owner, |node| node == owner);
         meet_first(&mut met.racks[..self.copies], owner, |node| node != NOBODY && self.rack(node) == rack);
     }
 
-    /// Returns a vnode's replicas, given the nodes found by walking the ring from it: the first node of each rack, then
-    /// the other nodes in order.
+    /// Selects a vnode's replicas from the nodes found by walking the ring (`met`). It takes the first node of each
+    /// rack, then the other nodes in order.
     fn kept(&self, met: &Met) -> Row {
         let mut kept = met.racks;
         let racks = kept[..self.copies].iter().take_while(|node| **node != NOBODY).count();

@@ -6,9 +6,9 @@ pub(super) const UNIT: i64 = 1000;
 /// The target shares of one node, in [`UNIT`]s. All are 0 if the node is to own nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Quota {
-    /// The number of copies that corresponds to the node's weight.
+    /// The number of vnode copies that the node would store if only its weight counted.
     pub(super) wanted: i64,
-    /// The number of copies that the node can hold within the placement constraints.
+    /// The number of vnode copies that the node should store, after applying the limits per node and per rack.
     pub(super) held: i64,
     /// The number of vnodes that the node is to own.
     pub(super) owned: i64,
@@ -58,8 +58,8 @@ fn members_by_rack(weights: &[u16], racks: &[u16]) -> Vec<Vec<usize>> {
     members
 }
 
-/// Finds by bisection the argument, from 0 to `most`, for which `sum` returns `wanted`. The argument is a number of
-/// copies per unit of weight. `sum` must be non-decreasing, and reach its maximum at `most`.
+/// Solves `sum(x) = wanted` by bisection, for `x` from 0 to `most`. `x` is a number of copies per unit of weight. `sum`
+/// must be non-decreasing, and reach its maximum at `most`.
 fn level_where(most: f64, wanted: f64, sum: impl Fn(f64) -> f64) -> f64 {
     let (mut low, mut high) = (0.0, most);
     for _ in 0..f64::MANTISSA_DIGITS {

@@ -22,8 +22,8 @@ pub struct TopologyBallot {
 /// acceptor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopologyVote {
-    /// The epoch being voted on in a recovery, or 0 for a normal vote. In a recovery, all members vote, because too
-    /// many of the regular voters are lost.
+    /// The epoch of the recovery that this vote belongs to, or 0 for a normal vote. A recovery lets all members vote
+    /// when too many of the regular voters are lost.
     pub recovery: u64,
     /// The highest ballot promised. Lower ballots are refused.
     pub promised: TopologyBallot,
@@ -34,8 +34,8 @@ pub struct TopologyVote {
 /// The state of the topology agreement that a node persists across restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DurableState {
-    /// The ID of the data directory that holds this state. The node may vote only if the topology records this ID for
-    /// it. With a different ID, the node's Paxos promises may be stored in another directory, or be out of date.
+    /// The ID of the data directory that holds this state. The node may vote only if the topology lists this ID for the
+    /// node. Otherwise its Paxos promises may be out of date, or stored in another directory.
     pub disk: u64,
     /// The ID of the data directory that this directory replaces, or 0 if there is none. The old ID stays in the
     /// topology until the members agree on the new one.
@@ -53,21 +53,20 @@ impl DurableState {
         DurableState { disk, replaces, topology, vote: TopologyVote::default() }
     }
 
-    /// Creates the topology agreement state for a data directory that is a copy of another one. `kept` is the state
-    /// found in the copy, and `topology` is the latest topology.
+    /// Creates the topology agreement state for a copied data directory. `kept` is the state found in the copy, and
+    /// `topology` is the latest topology.
     ///
-    /// The copy gets a new directory ID, derived from the original's, and cannot vote until the members accept that ID.
-    /// Its Paxos promises and accepted proposal then apply again, so they are retained unless `topology` is of another
-    /// epoch.
+    /// The copy gets a new directory ID, derived from the original's. It cannot vote until the members accept that ID.
+    /// Its Paxos promise and accepted proposal are binding again from then on. They are therefore kept, unless
+    /// `topology` belongs to another epoch.
     pub fn of_copy(kept: DurableState, drawn: u64, name: &str, topology: Topology) -> DurableState {
         let disk = number_of_copy(kept.disk, drawn);
         let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { TopologyVote::default() };
         DurableState { vote, ..DurableState::new(disk, name, topology) }
     }
 
-    /// True if the node `name` has since run on another data directory, which has superseded this one. The topology
-    /// then records neither `disk` nor `replaces` for the node. The members may have decided many changes without this
-    /// directory.
+    /// True if this data directory is obsolete, because the node `name` has since run on another one. In that case the
+    /// topology lists neither `disk` nor `replaces` for the node. This directory may have missed many topology changes.
     pub fn has_successor(&self, name: &str) -> bool {
         self.topology.named(name).is_some_and(|own| ![self.disk, self.replaces].contains(&own.disk))
     }
@@ -105,8 +104,8 @@ pub enum AgreementMessage {
     Promise {
         epoch: u64,
         ballot: TopologyBallot,
-        /// The proposal that the sender has already accepted, with its ballot. In a recovery, where all members vote, a
-        /// sender that has accepted nothing sends its latest known topology with the default ballot.
+        /// The proposal that the sender has already accepted, with its ballot. In a recovery (a vote of all members), a
+        /// sender without one reports its latest known topology instead, with the default ballot.
         accepted: Option<(TopologyBallot, Topology)>,
     },
     /// Paxos phase 2: asks the receiver to accept this topology for its epoch.

@@ -27,9 +27,9 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote on a readmission: the change that restores the voting rights of members that run on
-    /// copied data directories. `own` describes this node in the topology. The node must run on a copy of the directory
-    /// named in `own`, and at the address in `own`.
+    /// True if this node may vote on a readmission, which restores the voting rights of members with copied data
+    /// directories. `own` is this node's entry in the topology. The node must run on a copy of that entry's directory,
+    /// and at that entry's address.
     ///
     /// At another address, the node may belong to a clone of a cluster that is still running. The original cluster must
     /// not learn a later epoch from its clone.
@@ -37,18 +37,18 @@ impl Agreement {
         self.is_in_place && is_copy(self.durable_state.disk, own.disk)
     }
 
-    /// Returns the epoch of the recovery (a vote of all members) for which this node has made a Paxos promise. The node
-    /// neither votes on nor adopts earlier epochs.
+    /// Returns the recovery epoch for which this node has made a Paxos promise, or 0 if there is none. In a recovery,
+    /// all members vote instead of the regular voters. The node neither votes on nor adopts earlier epochs.
     pub(super) fn promised_recovery(&self) -> u64 {
         if is_planted(Planted::LostKeepersDecide) { 0 } else { self.durable_state.vote.recovery }
     }
 
     /// Proposes to end an unfinished recovery (a vote of all members on a much higher epoch). Called when this member
-    /// has made a Paxos promise for that epoch, but sees another node deciding lower epochs.
+    /// has made a Paxos promise for that epoch, but sees lower epochs still being decided.
     ///
-    /// In that case either this member was declared lost, or the recovery's proposer has stopped. This member's promise
-    /// forbids it to take part in the lower epochs, so the cluster would continue without it. The proposal either
-    /// completes the recovery, or moves all members to the promised epoch.
+    /// Either this member was declared lost, or the recovery's proposer has stopped. The promise bars this member from
+    /// the lower epochs, so the cluster would continue without it. The proposal either completes the recovery, or moves
+    /// all members to the promised epoch.
     pub(super) fn end_recovery(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let change = TopologyChange::EndRecovery { epoch: self.promised_recovery() };
         if self.pending.iter().all(|change| change.change.by() == Voters::Keepers) {
@@ -56,8 +56,7 @@ impl Agreement {
         }
     }
 
-    /// Rebuilds this node's proposal on `base`, a newer topology than the one from which the proposal was derived. The
-    /// oldest pending change is applied to `base` instead.
+    /// Rebases this node's proposal onto the newer topology `base`, by applying the oldest pending change to it.
     pub(super) fn build_on(&mut self, base: Topology, actions: &mut Vec<AgreementAction>) {
         let (Some(change), Some(proposal)) = (self.pending.front(), &mut self.proposal) else { return };
         match base.amended(&change.change) {
@@ -75,9 +74,11 @@ impl Agreement {
         }
     }
 
-    /// True if enough voters have agreed to the proposed topology. Normally that is a majority of the keepers (the
-    /// regular voters). In a recovery all members vote, and those who agree must include a majority of the keepers or
-    /// all surviving keepers. The proposer thereby learns of every earlier decision in which those keepers took part.
+    /// True if a quorum has agreed to the proposed topology. Normally that is a majority of the regular voters
+    /// (keepers).
+    ///
+    /// In a recovery, all members vote. The quorum must then include a majority of the keepers, or all surviving
+    /// keepers. This way the proposer learns of every earlier decision that those keepers took part in.
     pub(super) fn is_enough(&self) -> bool {
         let Some(Proposal { by, known, base, heard, .. }) = &self.proposal else { return false };
         let voters = self.voters();
