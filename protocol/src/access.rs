@@ -113,7 +113,7 @@ pub fn is_same_machine(own: IpAddr, peer: IpAddr) -> bool {
     peer.is_loopback() || peer == own
 }
 
-/// The credentials that a node has proved when it connected to this node.
+/// The credentials that another node presented and proved when it connected to this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerCredentials {
     /// Identifies the TLS key that the connecting node keeps in its data directory. `None` if the connection does not
@@ -124,9 +124,9 @@ pub struct PeerCredentials {
 }
 
 impl PeerCredentials {
-    /// True if this peer may join the cluster with a data directory that the members do not know yet. If this node has
-    /// a cluster key (`needs_cluster_key`), the peer must know that key. Otherwise the peer may join if an anonymous
-    /// client would be admitted.
+    /// True if this peer may join the cluster with a new data directory. If this node has a cluster key (the cluster's
+    /// shared secret), `needs_cluster_key` is true and the peer must know that key. Otherwise the peer is admitted on
+    /// the same terms as an anonymous client.
     pub fn may_enter(&self, needs_cluster_key: bool, access: &Access) -> bool {
         match needs_cluster_key {
             _ if is_planted(Planted::StrangerAdmitted) => true,
@@ -201,13 +201,14 @@ impl Default for Access {
 }
 
 impl Access {
-    /// Returns the initial access settings of a cluster whose nodes share a cluster key. They allow no anonymous
-    /// clients, so users are created through a node's admin socket.
+    /// Returns the initial access settings for a cluster that is protected by a cluster key (a shared secret).
+    /// Anonymous clients are refused, so users must be created through a node's admin socket.
     pub fn closed() -> Access {
         Access { allows_anonymous: false, ..Access::default() }
     }
 
-    /// Authenticates a client that has connected through `entrance`, by user name and password or without a login.
+    /// Authenticates a client. `login` is its user name and password, or `None` for an anonymous client. `entrance`
+    /// describes its connection, such as whether it is local or encrypted.
     pub fn admit(&self, entrance: Entrance, login: Option<(&str, &str)>) -> Result<Principal, LoginError> {
         let Entrance { is_local, is_encrypted, is_open } = entrance;
         let Some((name, password)) = login else {
@@ -255,8 +256,8 @@ impl Access {
         self.users.iter().find(|user| user.name == name)
     }
 
-    /// Returns the sorted names of the users who have a right on this keyspace by name, as opposed to a wildcard or
-    /// admin right.
+    /// Returns the sorted names of the users whose rights name `keyspace` explicitly. Wildcard and admin rights do not
+    /// count.
     pub fn users_of(&self, keyspace: &str) -> Vec<&str> {
         let has_right = |user: &&User| user.rights.keyspaces.iter().any(|right| right.keyspace == keyspace);
         let mut names: Vec<&str> = self.users.iter().filter(has_right).map(|user| user.name.as_str()).collect();
@@ -319,9 +320,9 @@ fields!(KeyspaceRight: keyspace, may_write);
 fields!(Authority: certificate, private_key);
 newtypes!(PasswordHash, NodeKey);
 
-/// Identifies a node's TLS key: the SHA-256 hash of the public key (SubjectPublicKeyInfo) in its data directory. The
-/// members agree on one such hash for each member. A node proves in the TLS handshake that it holds the matching
-/// private key.
+/// The fingerprint of a node's TLS key: the SHA-256 hash of the public key (SubjectPublicKeyInfo) in its data
+/// directory. The topology records one fingerprint for each member. A node proves in the TLS handshake that it holds
+/// the matching private key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeKey(pub [u8; 32]);
 

@@ -28,12 +28,12 @@ pub struct Boot {
     pub recovered: Lsn,
     /// Ranges in which stored data are lost or were never received.
     pub wounded: Vec<TokenRange>,
-    /// Token ranges in which this replica must not vote in Paxos rounds yet. The replica has lost data in these ranges,
-    /// and repair has already restored the data.
+    /// Token ranges in which this replica must still abstain from Paxos votes after a data loss, although repair has
+    /// already restored the data.
     pub non_voting: Vec<TokenRange>,
     /// The saved progress of repair: how far this shard had synchronized with each other replica before the restart.
-    /// The bytes come from [`crate::ShardCore::saved_cursors`]. They must be empty if a later data loss is missing from
-    /// `wounded`.
+    /// The bytes come from [`crate::ShardCore::saved_cursors`]. They must be empty if data were lost after the save and
+    /// `wounded` does not list that loss.
     pub cursors: bytes::Bytes,
     /// The limits on the resources that repair may use.
     pub repair: RepairLimits,

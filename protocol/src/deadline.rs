@@ -17,7 +17,7 @@ impl Deadline {
     /// No deadline.
     pub const UNSAID: Deadline = Deadline(0);
 
-    /// The deadline at `instant` of the receiver's clock.
+    /// Creates a deadline from `instant`, a time on the receiving node's clock.
     pub fn at(instant: Instant) -> Deadline {
         // 0 means "no deadline", so a time that wraps to 0 (once in 49 days) is rounded up by one millisecond.
         Deadline((instant.millis() as u32).max(1))
@@ -45,7 +45,7 @@ pub struct RemoteClock {
     reading: Option<(i64, Instant)>,
 }
 
-/// The assumed maximum drift between two nodes' clocks: one part in this many, so 0.1 %. That is twice the largest rate
+/// The assumed maximum drift between two nodes' clocks, as a divisor: 1/1000, or 0.1 %. That is twice the largest rate
 /// correction that the system's time service applies.
 const RATE_ERROR_PART: u64 = 1000;
 
@@ -58,7 +58,8 @@ impl RemoteClock {
         }
     }
 
-    /// A lower bound for the remote clock at the local time `ours`; `None` if no message has arrived.
+    /// Converts the local time `ours` to the remote node's clock. The result is a lower bound. Returns `None` if no
+    /// message has arrived from that node.
     pub fn when(&self, ours: Instant) -> Option<Instant> {
         self.ahead(ours).map(|ahead| Instant(ours.0.wrapping_add_signed(ahead)))
     }
@@ -69,8 +70,8 @@ impl RemoteClock {
         self.when(end).map_or(Deadline::UNSAID, Deadline::at)
     }
 
-    /// The age of the estimate of the remote clock: the time since the message that it is based on arrived. `None` if
-    /// no message has arrived.
+    /// Returns the time since the arrival of the message on which this clock estimate is based. Returns `None` if no
+    /// message has arrived.
     pub fn age(&self, now: Instant) -> Option<Duration> {
         self.reading.map(|(_, read)| now - read)
     }

@@ -28,7 +28,7 @@ pub enum Effect {
         /// The timestamps that show where the request spent its time.
         timings: RequestTimings,
     },
-    /// Answer an [`crate::Event::Changes`].
+    /// Reply to a client's long poll for changed keys ([`crate::Event::Changes`]).
     Changes { origin: Origin, outcome: ChangesOutcome },
     /// Answer an [`crate::Event::KeyInspection`].
     KeyInspected {
@@ -59,34 +59,34 @@ pub enum Effect {
         ranges: Vec<TokenRange>,
         /// Read full objects, not only their digests.
         whole: bool,
-        /// If set, the scan needs only the key names of this keyspace, without digests. If the keyspace is small, the
-        /// store can take the names from its index of key names, without reading other keyspaces.
+        /// If set, the scan needs only the key names of this keyspace, without digests. For a small keyspace, the store
+        /// can serve them from its key name index without reading other keyspaces.
         keyspace: Option<Bytes>,
     },
-    /// Read one page of the objects in these token ranges that were written by log records after `since`. Objects that
-    /// repair has copied in bulk have no log record, and are never included.
+    /// Read one page of the objects in these token ranges that were written after log position `since`. Objects that
+    /// repair has copied in bulk bypass the log, and are never included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
-    /// Write these objects to the sorted store, bypassing the log. Keys that already have an object there keep it.
-    /// Answered by [`crate::Event::Ingested`]; only one ingestion is in progress at a time.
+    /// Write these objects directly to the sorted store (SSTables), bypassing the log. Objects already stored there are
+    /// not overwritten. Answered by [`crate::Event::Ingested`]. Only one ingestion runs at a time.
     Ingest {
         /// The objects to ingest, in any order.
         objects: Vec<KeyedObject>,
     },
-    /// Write records that are already in storage format to the sorted store, bypassing the log. Each record must pass a
-    /// [`crate::repair::RecordCheck`]. Otherwise this behaves like `Ingest`.
+    /// Like `Ingest`, but for records that are already in storage format: write them directly to the sorted store
+    /// (SSTables), bypassing the log. Each record must pass a [`crate::repair::RecordCheck`].
     Import {
         /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
     },
-    /// Delete these token ranges from the sorted store. Nothing is deleted if the store already holds a write from a
-    /// log record later than `upto`. Answered like [`Effect::Ingest`].
+    /// Delete these token ranges from the sorted store (SSTables). Nothing is deleted if the store already holds a
+    /// write that is newer than log position `upto`. Answered like [`Effect::Ingest`].
     DropRanges {
         /// The token ranges to drop, sorted and disjoint.
         ranges: Vec<TokenRange>,
         upto: Lsn,
     },
-    /// Read one page of the stored records of these keyspaces, starting at the beginning of `tokens`. Keys that are in
-    /// the memtable are skipped. Answered by [`crate::Event::Exported`].
+    /// Read one page of raw stored records from these keyspaces, starting at the beginning of the range `tokens`. Keys
+    /// that are in the memtable are skipped. Answered by [`crate::Event::Exported`].
     Export {
         ticket: Ticket,
         tokens: Box<TokenRange>,
@@ -94,9 +94,9 @@ pub enum Effect {
         /// The page size in bytes. The page ends with the record that reaches this size.
         bytes_max: usize,
     },
-    /// Repair has restored all lost data that the other nodes have, so delete the saved list of ranges with lost data.
-    /// If `votes` is false, also record on disk that this replica must still abstain from Paxos votes on some of its
-    /// registers.
+    /// Delete the on-disk list of token ranges with lost data, because repair has restored everything that the other
+    /// nodes have. If `votes` is false, also record on disk that this replica must still abstain from Paxos votes on
+    /// some keys.
     Healed { votes: bool },
     /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
     Append { lsn: Lsn, record: Record },
@@ -104,7 +104,7 @@ pub enum Effect {
     Disconnect { peer: PeerShard },
 }
 
-/// The answer of one replica to an inspection of a key.
+/// One replica's copy of a key, as reported to an operator who inspects that key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holding {
     pub node: NodeId,
@@ -113,12 +113,12 @@ pub struct Holding {
     pub answer: Option<FetchAnswer>,
 }
 
-/// The times at which a request reached each stage in the shard that answers it. The fields are in chronological order.
-/// The interval between two consecutive fields is the wait for one resource, and is zero if there was no wait.
+/// The times at which a request reached each stage of its execution, in chronological order. Each gap between two
+/// consecutive fields is the time spent waiting for one resource, or zero if there was no wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTimings {
-    /// When the request began to execute. Until then it waited for its shard to process it, for other writers of the
-    /// key, or for the key to be loaded.
+    /// When the request began to execute. Before that it waited for the shard, for other writes to the key, or for the
+    /// key to be loaded.
     pub begun: Instant,
     /// When the local copy was read or became durable. Until then the request waited for the disk.
     pub own_copy: Instant,
@@ -140,6 +140,7 @@ pub enum Record {
     /// Removes the key from this node. Used, for example, for a hint that all replicas have received, or for a key of a
     /// dropped keyspace.
     Removed { key: ObjectKey },
-    /// The upper bound of the hybrid logical clock. After a restart the clock starts no earlier.
+    /// The limit up to which the hybrid logical clock may issue timestamps. After a restart the clock resumes from at
+    /// least this limit, so that no timestamp is reused.
     HlcBound(Hlc),
 }

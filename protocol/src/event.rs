@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub enum Event {
     /// A client's request for a key whose virtual node this shard owns.
     Request(Box<ClientRequest>),
-    /// A client's request for notifications about keys of this shard.
+    /// A client's long poll for changes to keys of this shard, made for a watch or a change feed.
     Changes(Box<ChangesRequest>),
     /// An operator's request to show what each replica holds of a key whose virtual node this shard owns.
     KeyInspection {
@@ -50,30 +50,30 @@ pub enum Event {
         /// The objects found.
         page: ScannedPage,
     },
-    /// The answer to an [`crate::Effect::Export`].
+    /// A page of raw stored records, in answer to an [`crate::Effect::Export`].
     Exported {
         ticket: Ticket,
         records: bytes::Bytes,
-        /// The first token that `records` does not cover, or `None` if the export has reached the end of the range.
+        /// The token at which the next page of the export starts, or `None` if this page reaches the end of the range.
         next: Option<Token>,
     },
-    /// The answer to an [`crate::Effect::Ingest`], [`crate::Effect::Import`] or [`crate::Effect::DropRanges`].
+    /// A bulk write or bulk delete has finished. Answers an [`crate::Effect::Ingest`], [`crate::Effect::Import`] or
+    /// [`crate::Effect::DropRanges`].
     Ingested {
-        /// True if all ingested objects are durable in the sorted store. If false, only some of them may have been
-        /// stored.
+        /// True if all objects of the bulk write are durable. False means that the write may be incomplete.
         is_whole: bool,
         /// The number of imported records, and the latest timestamp among them.
         imported: (u64, Hlc),
     },
-    /// The stored data in these token ranges are lost.
+    /// The local store has lost its data in these token ranges.
     Wounded {
         ranges: Vec<TokenRange>,
     },
-    /// The stored data in these token ranges are corrupt. Reads keep reporting the corruption until the data are
-    /// overwritten.
+    /// The local store has found corrupt data in these token ranges. Reads keep reporting the corruption until the data
+    /// are overwritten.
     Damaged {
         ranges: Vec<TokenRange>,
-        /// The keys of the corrupt objects, as far as known.
+        /// The keys of the corrupt objects. The list may be incomplete.
         keys: Vec<ObjectKey>,
     },
     /// An operator has issued a repair command.
@@ -85,8 +85,8 @@ pub enum Event {
         /// The last durable log record. Never later than the last appended record.
         upto: Lsn,
     },
-    /// The disk's state has changed, which determines the kinds of writes that it accepts. This says nothing about the
-    /// records already appended: they count as durable only after a `Durable` event, which may take a long time.
+    /// The disk's state has changed, and with it the kinds of writes that it accepts. Log records that are already
+    /// appended still become durable only with a `Durable` event, which may take a long time.
     DiskChanged {
         state: DiskState,
     },
@@ -124,9 +124,9 @@ pub struct ClientRequest {
 pub enum DiskState {
     #[default]
     Writable,
-    /// The disk accepts only deletes, which free space. A reserve is kept for them.
+    /// The disk is full and accepts only deletes, because they free space. Some disk space is reserved for them.
     Full,
-    /// The disk accepts no writes: it fails, hangs, or has used up the reserve.
+    /// The disk accepts no writes. It returns errors, hangs, or has used up even the space reserved for deletes.
     Failing,
 }
 
@@ -148,10 +148,11 @@ pub struct ScannedObject {
     pub key: ObjectKey,
     /// The hash of the encoded object; see [`EncodedObject::digest`].
     pub digest: u64,
-    /// The time from which the deleted or expired object can be purged, or 0 if it has a value that never expires. See
-    /// [`EncodedObject::purge_at`].
+    /// The earliest time at which the object may be purged as deleted or expired. It is 0 if the object has a value
+    /// that never expires. See [`EncodedObject::purge_at`].
     pub purge_at: Hlc,
-    /// The log record that wrote the object. It is 0 if repair copied the object in bulk, bypassing the log.
+    /// The sequence number of the log record that wrote the object. It is 0 if repair copied the object in bulk,
+    /// bypassing the log.
     pub lsn: Lsn,
     /// The full object, if requested.
     pub object: Option<EncodedObject>,

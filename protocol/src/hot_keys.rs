@@ -25,27 +25,27 @@ use crate::ring::{KeyRef, ObjectKey, Token};
 
 /// The maximum number of keys that are reported as hot.
 pub const KEYS_MAX: usize = 128;
-/// The minimum number of keys that are evicted when the table of request counts is full. It is large, so that evictions
+/// The minimum number of keys to evict at once when the table of request counts is full. It is large, so that evictions
 /// are rare.
 const CUT: usize = 320;
-/// Maximum number of counted keys: the capacity of a map with 512 slots.
+/// Maximum number of keys whose requests are counted at a time. It equals the capacity of a hash map with 512 slots.
 const TALLIES_MAX: usize = KEYS_MAX + CUT;
 /// The half-life of the request counts, in seconds. After a minute, a request counts only a sixteenth as much as a new
 /// one.
 const HALF_LIFE_SECONDS: f64 = 15.0;
 /// The exponential decay constant of the counts, per second.
 const FADING: f64 = core::f64::consts::LN_2 / HALF_LIFE_SECONDS;
-/// The interval at which the exponential decay is applied to the request counts, in nanoseconds. Between two such
-/// updates, new requests get a gradually higher weight, which is equivalent to a continuous decay.
+/// How often the exponential decay is applied to the request counts, in nanoseconds. In between, later requests get a
+/// slightly higher weight, which makes the result equal to a continuous decay.
 const FADE_AFTER: u64 = 1_000_000_000;
 /// The time window that the reported rates describe.
 pub const WINDOW: Duration = Duration::from_secs(60);
 /// The target number of requests to sample per second. The sampling rate is adjusted every second to meet the target.
 /// For example, the rate is halved after a second with twice as many samples as the target.
 const LOOKS: u32 = 128;
-/// The limit on how sparse sampling can become: on average, at least one in this many requests is sampled.
+/// The maximum average gap between two sampled requests. So at least one in this many requests is sampled on average.
 const GAP_MAX: u32 = 1024;
-/// No key is reported as hot while the decayed count of all requests is below this value.
+/// The minimum traffic for reporting any hot key, measured as the exponentially decayed count of all requests.
 const REQUESTS_MIN: f64 = 0.5;
 
 /// A frequently requested key.
@@ -68,15 +68,15 @@ pub struct Hottest {
 #[derive(Debug)]
 pub struct HotKeys {
     tallies: HashMap<Token, Tally, BuildHasherDefault<LowBits>>,
-    /// An upper bound on the number of key names stored in `tallies`. A counter there stores the name of its key only
-    /// once the key is hot.
+    /// An upper bound on how many entries of `tallies` store their key's name. An entry stores the name only once its
+    /// key is hot.
     names: usize,
-    /// The count of all requests, with older ones decayed exponentially. Dividing it by `seconds`, the elapsed time
-    /// decayed in the same way, gives the request rate.
+    /// The exponentially decayed count of all requests. `seconds` is the elapsed time, decayed in the same way, so
+    /// `requests / seconds` is the request rate.
     requests: f64,
     seconds: f64,
     faded_at: Instant,
-    /// A countdown of the requests until the next one is sampled. It starts at `gap` after each sample.
+    /// The number of requests left until the next one is sampled. It is reset to `gap` after each sample.
     left: u32,
     gap: u32,
     gap_mean: u32,
@@ -88,13 +88,13 @@ pub struct HotKeys {
 #[derive(Debug, Default)]
 struct Tally {
     requests: f64,
-    /// The key, stored once it is hot enough to be reported. It is a copy, because a slice would keep the request's
-    /// whole buffer in memory.
+    /// The key itself, stored only once it is hot enough to be reported. It is copied, because a slice would keep the
+    /// request's whole buffer in memory.
     name: Option<Box<ObjectKey>>,
 }
 
 impl Tally {
-    /// True if the key certainly has more than 1/`KEYS_MAX` of `all` requests.
+    /// True if this key is guaranteed to account for more than 1/`KEYS_MAX` of the total request count `all`.
     fn is_hot(&self, all: f64) -> bool {
         all < self.requests * KEYS_MAX as f64
     }
@@ -157,7 +157,7 @@ impl HotKeys {
         if self.faded_at.0 + FADE_AFTER <= now.0 {
             self.fade(now);
         }
-        // Scale the sample's weight up to the time of the last decay, to which all counts refer.
+        // The counts were last decayed at `faded_at`. This sample is newer, so give it a correspondingly higher weight.
         let since = now.0.saturating_sub(self.faded_at.0) as f64 / FADE_AFTER as f64;
         let weight = f64::from(self.gap) * (1.0 + FADING * since);
         self.requests += weight;
@@ -187,7 +187,8 @@ impl HotKeys {
     /// and evicts the keys whose count is then zero or less.
     #[cold]
     fn cut(&mut self) {
-        // The bits of non-negative floats have the same order as the floats, and integers are sorted faster.
+        // Select on the counts' bit patterns, because integers compare faster. For non-negative floats the order is the
+        // same.
         let mut requests = [0; TALLIES_MAX];
         requests.iter_mut().zip(self.tallies.values()).for_each(|(bits, tally)| *bits = tally.requests.to_bits());
         let (_, cut, _) = requests.select_nth_unstable(CUT);
@@ -224,9 +225,9 @@ impl HotKeys {
         self.looks = 0;
     }
 
-    /// Computes the decay up to `now` without applying it. The first value is the factor by which the request counts
-    /// have decayed since their last update. The second is the total observation time in seconds, decayed like the
-    /// counts. A count divided by that time is a request rate.
+    /// Computes the exponential decay up to `now` without applying it. Returns the factor by which to multiply the
+    /// request counts, and the observation time in seconds, decayed in the same way. A decayed count divided by that
+    /// time is a request rate.
     fn faded(&self, now: Instant) -> (f64, f64) {
         let since = (now - self.faded_at).as_secs_f64();
         let kept = 0.5_f64.powf(since / HALF_LIFE_SECONDS);

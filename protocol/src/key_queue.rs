@@ -67,8 +67,8 @@ pub(crate) fn loaded(load: Ticket, mut found: LoadResult, operations: &mut InFli
     others.into_iter().for_each(|ticket| apply(ticket, Some(&mut found), operations, cx));
 }
 
-/// Retries the writes that could not get a timestamp because the hybrid clock had reached its upper bound. Called when
-/// that bound has been raised, or when the disk starts refusing writes.
+/// Retries the writes that got no timestamp because the hybrid clock had reached its persisted limit. Called when that
+/// limit has been raised, or when the disk starts refusing writes.
 pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ticket in cx.state.clock.take_waiting() {
         match operations.get_mut(ticket) {

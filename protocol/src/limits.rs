@@ -23,13 +23,12 @@ pub const PEER_BODY_BYTES_MAX: usize = OBJECT_BYTES_MAX + KEY_BYTES_MAX + 1024;
 /// Maximum size of an object including all its siblings, in bytes. A reply with such an object still fits into a
 /// client's frame, together with the causal context and the quorum details.
 pub const OBJECT_BYTES_MAX: usize = 7 * 1024 * 1024;
-/// Maximum size of an object that a put may create, in bytes. It has space for two siblings of the maximum value size.
-/// It is a third of the limit for stored objects, so that three replicas can each reach it during a partition and still
+/// Maximum size of an object that a put may create, in bytes. It fits two siblings (concurrent versions) of the maximum
+/// value size. It is a third of the limit for stored objects, so three replicas that diverge in a partition can still
 /// merge their copies.
 pub const OBJECT_PUT_BYTES_MAX: usize = OBJECT_BYTES_MAX / 3;
 pub const BATCH_ITEMS_MAX: usize = 1024;
-/// The warning threshold for the number of siblings (concurrent versions) of a key. Keys above it are counted in the
-/// statistics.
+/// The number of siblings (concurrent versions) above which a key is counted in the statistics as a warning.
 pub const SIBLINGS_WARN: usize = 25;
 /// Maximum number of siblings (concurrent versions) that writes may create for a key. A write that would add more is
 /// refused.
@@ -46,21 +45,21 @@ pub const REPLICAS_MAX: usize = 16;
 pub const RING_STEPS_MAX: usize = 64;
 /// Maximum number of operations in progress in one shard. Further requests get `Busy`.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 16 * 1024;
-/// The number of operations in progress above which writes are refused. If the disk hangs and writes pile up, there is
-/// still capacity for reads.
+/// The number of operations in progress above which writes are refused. This leaves capacity for reads if the disk
+/// hangs and writes pile up.
 pub const WRITES_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4 * 3;
 /// Maximum total size of the writes in progress in one shard, in bytes; further writes get `Busy`. The limit keeps a
 /// hanging disk from filling the memory. It allows four objects of the maximum size, or thousands of typical ones.
 pub const WRITE_BYTES_IN_FLIGHT_MAX: usize = 4 * OBJECT_BYTES_MAX;
-/// Maximum number of answered writes that keep waiting for acknowledgements from the remaining replicas. Further writes
-/// stop waiting as soon as they have replied.
+/// Maximum number of writes that keep waiting for the remaining replicas after replying to the client. Beyond this
+/// limit, a write ends as soon as it has replied.
 pub const REPLIED_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4;
 /// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// Timeout of an inspection of a key. It is short because an operator waits.
 pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
-/// Concurrent reads of a key share one answer only if their deadlines differ by at most this much. A read may therefore
-/// time out this much too early, which clients tolerate.
+/// Concurrent reads of a key share one answer only if their deadlines differ by at most this duration. A read may
+/// therefore time out early by up to this duration, which clients tolerate.
 pub const READ_DEADLINES_APART_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of writers queued on one key. Further writers get `Busy`.
 pub const WRITERS_PER_KEY_MAX: usize = 256;
@@ -72,52 +71,52 @@ pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// Largest difference between a node's clock and those of its peers. Above it the node refuses to coordinate writes.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_millis(500);
-/// How far ahead of the hybrid clock its upper bound is set. The bound is written to the log, so that the clock can
-/// restart from the bound after a crash. While there are writes, a new bound is logged each time half of this duration
-/// has passed.
+/// How far ahead of the hybrid clock its timestamp limit is set. The limit is written to the log, and the clock
+/// restarts from it after a crash, so no timestamp is reused. While there are writes, a new limit is logged whenever
+/// half of this duration has passed.
 pub const HLC_BOUND_AHEAD: Duration = Duration::from_millis(400);
-/// If the hybrid clock's upper bound takes at least this long to become durable, the clock adapts to a slow disk: it
-/// logs its bounds earlier and sets them further ahead. Otherwise writes would have to wait for each new bound.
+/// The sync delay at which the hybrid clock adapts to a slow disk. The clock may issue timestamps only up to a limit
+/// that is durable in the log. From this delay on, it logs each limit earlier and sets it further ahead, so that writes
+/// need not wait for it.
 pub const HLC_BOUND_LATE_AFTER: Duration = Duration::from_millis(200);
-/// The maximum extra time by which the hybrid clock's upper bound is set ahead on a slow disk. It covers two syncs of a
-/// disk that is just short of counting as stalled. After a crash the clock restarts at its bound, so the shard may be
-/// unable to coordinate writes for up to this time.
+/// The maximum margin added to the hybrid clock's persisted timestamp limit on a slow disk. It covers two syncs on a
+/// disk that is almost slow enough to count as stalled. After a crash the clock restarts at the limit, so the shard may
+/// be unable to coordinate writes for this long.
 pub const HLC_BOUND_LEAD_MAX: Duration = Duration::from_secs(2);
-/// A log sync counts as slow if it takes at least this long, as measured on the records that hold the hybrid clock's
-/// upper bound. The disk is reported as slow if all these syncs are slow for [`DISK_SLOW_FOR`].
+/// The duration from which a log sync counts as slow. Only syncs of the hybrid clock's timestamp limit are measured.
+/// The disk is reported as slow if all of them are slow for [`DISK_SLOW_FOR`].
 pub const DISK_SLOW_LAG: Duration = Duration::from_millis(400);
 /// How long a disk must be slow before it is reported. This is longer than the stalls that a checkpoint or another
 /// program causes on a healthy disk.
 pub const DISK_SLOW_FOR: Duration = Duration::from_secs(4);
-/// Maximum hedge delay: the time after which a read without a quorum asks further replicas. The delay is shorter where
-/// reads are faster.
+/// Maximum hedge delay: how long a read waits for its quorum before it asks more replicas. The actual delay is shorter
+/// if recent reads were fast.
 pub const READ_HEDGE_AFTER: Duration = Duration::from_millis(20);
 /// Minimum hedge delay of a read. Below it, asking further replicas costs more than it saves.
 pub const READ_HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);
-/// The hedging budget: one read in this many may ask further replicas.
+/// The budget for hedged reads: one in this many reads may ask extra replicas when it is slow.
 pub const READS_PER_HEDGE: u32 = 20;
 /// The burst size of the hedging budget: the number of reads that may hedge at once after a quiet time.
 pub const READ_HEDGES_SAVED_MAX: u32 = 10;
 /// The half-life of the latency samples that decide which reads are slow enough to hedge.
 pub const READ_TIMES_KEPT: Duration = Duration::from_secs(60);
 
-/// Maximum number of clients for which a register remembers the outcome of their last change, in order to recognize
-/// retries. A retry of a forgotten change may end with an unknown outcome. This is also the maximum number of requests
-/// in one Paxos attempt.
+/// Maximum number of clients whose last write outcome a register (a linearizable key) remembers in order to recognize
+/// retries. Retrying a forgotten write may end with an unknown outcome. This is also the maximum number of requests in
+/// one Paxos attempt.
 pub const REGISTER_CLIENTS_MAX: usize = 64;
 /// The time limit of one Paxos attempt on a register, unless the coordinator is the only replica. A client's get or
 /// change fails after this time. The client can safely retry it, because a change is applied only once.
 ///
-/// The limit also bounds how long a coordinator relies on a promise. So a replica that has lost its promises can vote
-/// again after this time.
+/// The limit also bounds how long a coordinator relies on a Paxos promise. So a replica that has lost its promises can
+/// safely vote again once this time has passed.
 pub const REGISTER_TRY_MAX: Duration = Duration::from_secs(1);
-/// Maximum total size of the answers that a coordinator keeps for one read-modify-write edit of a register, in bytes.
-/// Each Paxos attempt that sends the edit adds one answer. Above the limit the edit is not retried, and its outcome is
-/// unknown.
+/// Maximum total size of the results that a coordinator keeps for one read-modify-write on a register, in bytes. Each
+/// Paxos attempt that runs it adds one result. Above the limit it is not retried, and its outcome is unknown.
 pub const EDIT_ANSWERS_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
-/// Maximum number of outcomes of clients' changes that a coordinator keeps in memory for one register, after they were
-/// evicted from the register's record. The coordinator uses these outcomes to recognize retries, for as long as no
-/// other coordinator writes the register.
+/// Maximum number of older write outcomes that a coordinator keeps in memory for one register. These are outcomes that
+/// have been evicted from the register's stored record. The coordinator uses them to recognize retries, until another
+/// coordinator writes the register.
 pub const REGISTER_OLDER_MAX: usize = 2048;
 /// Maximum number of requests queued on one register; further ones get `Busy`. Requests are served
 /// [`REGISTER_CLIENTS_MAX`] at a time, so the last one waits for 16 attempts.
@@ -129,8 +128,8 @@ pub const REGISTER_LEADS_MAX: usize = 16 * 1024;
 pub const REGISTER_LEADS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Size of the largest register record that a coordinator caches, in bytes.
 pub const REGISTER_LEAD_BYTES_MAX: usize = 16 * 1024;
-/// The initial upper limit of a coordinator's random backoff after a Paxos conflict. If the failed attempt took longer
-/// than this, its duration is used instead. The limit doubles on each of the next four retries.
+/// The initial cap on a coordinator's random backoff after a Paxos conflict. If the failed attempt took longer than
+/// this, the attempt's duration is the cap instead. The cap doubles on each of the next four retries.
 pub const REGISTER_PAUSE: Duration = Duration::from_millis(4);
 
 /// Maximum number of keys in one page of a key listing. Documented for users.
@@ -158,26 +157,26 @@ pub const WATCH_KEYS_BYTES_MAX: usize = 256 * 1024;
 /// Maximum length of the opaque position from which a watch request resumes, in bytes. The positions that rondo
 /// currently creates take up to 41 bytes.
 pub const WATCH_POSITION_BYTES_MAX: usize = 64;
-/// Maximum time that a watch's `CHANGES` request (a long poll) waits for a change. The request of a disconnected client
-/// holds its memory for this long.
+/// Maximum time that a watch's long poll (`CHANGES` request) waits for a change. If the client disconnects, the request
+/// still holds its memory for up to this long.
 pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The memory accounted for each long-poll request (`CHANGES`) of a watch, excluding its keys, in bytes.
 pub const WATCH_REQUEST_OVERHEAD_BYTES: usize = 512;
-/// The memory accounted for each key of a `CHANGES` request, in addition to the key's length, in bytes. It covers the
-/// handle, index entry and notification.
+/// The memory charged for each key in a watch's long poll (`CHANGES` request), in bytes, on top of the key's length. It
+/// covers the key's handle, index entry and notification.
 pub const WATCH_KEY_OVERHEAD_BYTES: usize = 256;
 /// Maximum total memory of the watch long polls (`CHANGES` requests) in progress in one shard, in bytes.
 pub const WATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// A shard refuses new watches when its watches use more than this many bytes: enough for 18,000 watches of one short
-/// key. The rest of [`WATCH_BYTES_MAX`] is reserved for existing watches, so that they do not lose their space between
-/// two long polls.
+/// The memory use, in bytes, above which a shard refuses new watches. It is enough for 18,000 watches of one short key
+/// each. The rest of [`WATCH_BYTES_MAX`] is reserved for existing watches, so that they are not crowded out between two
+/// long polls.
 pub const WATCH_BYTES_NEW_MAX: usize = WATCH_BYTES_MAX / 8 * 7;
 /// Maximum number of recent writes that a shard remembers for watches, at 16 bytes each. If a client has missed more
 /// writes than this, all its watched keys are reported to it as changed.
 pub const WATCH_TAIL_WRITES_MAX: usize = 64 * 1024;
 /// How long a shard keeps recording its writes for watches after the last `CHANGES` request.
 pub const WATCH_TAIL_KEPT: Duration = Duration::from_secs(60);
-/// Upper bound of a shard's memory for watches, in bytes.
+/// Upper bound of a shard's memory for watches and change feeds, in bytes.
 pub const WATCH_MEMORY_BYTES: usize =
     WATCH_BYTES_MAX + WATCH_TAIL_WRITES_MAX * size_of::<u128>() + FEED_TAIL_BYTES_MAX + FEED_WAITING_BYTES_MAX;
 /// Maximum number of keys that a shard loads from its store concurrently for watches. The limit keeps watches from
@@ -185,8 +184,8 @@ pub const WATCH_MEMORY_BYTES: usize =
 pub const WATCH_LOADS_MAX: usize = 16;
 /// Maximum number of reads that one watch client has in progress at one shard.
 pub const WATCH_READS_PER_SHARD_MAX: usize = 16;
-/// The time after which a watch client considers its read of a changed key to be slow. The client may then read the key
-/// from another replica that has also reported a change of it.
+/// How long a watch client waits for its read of a changed key before it may try another replica. That replica must
+/// also have reported a change to the key.
 pub const WATCH_READ_SLOW_AFTER: Duration = Duration::from_millis(250);
 /// The first backoff of a watch client after a failed request. It doubles with each further failure.
 pub const WATCH_RETRY_AFTER: Duration = Duration::from_millis(10);
@@ -197,24 +196,24 @@ pub const WATCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// clock from hiding the expiry for long.
 pub const WATCH_EXPIRY_READ_WITHIN: Duration = Duration::from_secs(600);
 
-/// A change feed that resumes from a saved time starts its scan this much earlier. The overlap is needed because the
-/// saved time may come from a different clock, such as that of a replaced data directory.
+/// The safety margin by which a resumed change feed goes back before its saved time. It is needed because the saved
+/// time may come from a different clock, such as another member's or a replaced data directory's.
 pub const FEED_OVERLAP: Duration = Duration::from_secs(2);
-/// Minimum time between two entries in a shard's index from arrival times to log positions. Change feeds use that index
-/// to resume from a given time.
+/// Minimum time between two entries in a shard's time index, which maps the arrival times of writes to log positions.
+/// Change feeds use that index to resume from a given time.
 pub const FEED_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of entries in a shard's index from arrival times to log positions, which change feeds use to resume.
-/// With this many, a feed that resumes after a day repeats the changes of at most six hours.
+/// Maximum number of entries in a shard's time index, which maps the arrival times of writes to log positions. Change
+/// feeds use it to resume. At this size, a feed that resumes after a day repeats at most six hours of changes.
 pub const FEED_SAMPLES_MAX: usize = 128;
-/// The maximum age of the hybrid clock's upper bound on disk while a change feed is served. The time from which a feed
-/// resumes is capped at that bound, so an old bound would hold the feed's progress back. If the bound is older, a feed
-/// request logs a new one, which costs one sync.
+/// How far the hybrid clock's persisted timestamp limit may lag the wall clock while a change feed is served. A feed's
+/// resume time cannot pass that limit, so a stale limit would stall the feed. If the lag is larger, a feed request logs
+/// a new limit, which costs one sync.
 pub const FEED_WATERMARK_STALE_AFTER: Duration = Duration::from_secs(1);
 /// Maximum memory of the list of recent writes that a shard keeps for change feeds, in bytes: enough for 25,000 short
 /// keys. A feed that needs older writes is served by a scan of the store.
 pub const FEED_TAIL_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The memory accounted for each entry in a shard's list of recent writes for feeds, in addition to its key, in bytes.
-/// It includes the queue's spare capacity.
+/// The memory charged for each recent write that a shard buffers for change feeds, in bytes, on top of the key's
+/// length. It includes the buffer's spare capacity.
 pub const FEED_TAIL_ENTRY_BYTES: usize = 144;
 /// Maximum memory of the feed requests that are waiting at a shard, in bytes: enough for 4,000 requests with short
 /// prefixes.
@@ -224,20 +223,20 @@ pub const FEED_WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub const FEED_PREFIX_LENGTHS_MAX: usize = 64;
 /// Maximum number of store pages that a shard reads concurrently for feeds, so that feeds do not delay gets.
 pub const FEED_SCANS_MAX: usize = 8;
-/// The memory accounted for each notification in a feed's client, in addition to its key, in bytes.
+/// The memory that a change feed's client needs for each notification, in bytes, on top of the key's length.
 pub const FEED_NOTIFICATION_BYTES: usize = 256;
-/// Maximum size of a reply to a feed request, in bytes, counted as the memory of its notifications: enough for 1,000
-/// short keys.
+/// Maximum size of a reply to a change feed request, in bytes: enough for 1,000 short keys. The size is the memory that
+/// the reply's notifications occupy.
 pub const FEED_REPLY_BYTES_MAX: usize = 256 * 1024;
-/// The lower limit for the reply size that a change feed's client requests from a shard, in bytes. The client divides
-/// its memory budget among all shards that it reads from, but never requests less than this.
+/// The smallest reply size that a change feed's client requests from a shard, in bytes. The client divides its memory
+/// budget among all shards that it reads from, but never goes below this.
 pub const FEED_REPLY_BYTES_MIN: usize = 4 * 1024;
 /// The memory that a feed's client needs to remember the last state of one key, in bytes.
 pub const FEED_STATE_BYTES: usize = 96;
 /// Maximum number of reads that a feed's client has in progress at one shard.
 pub const FEED_READS_PER_SHARD_MAX: usize = 256;
-/// Maximum number of members that get their own resume time in a change feed's cursor. These are the members that lag
-/// furthest behind. All other members share one resume time.
+/// Maximum number of nodes that get their own resume time in a change feed's cursor. The nodes that lag furthest behind
+/// get one. All others share a single resume time.
 pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
 /// Minimum time between two cursors that a feed emits, so that a consumer has time to store each one.
 pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -264,26 +263,25 @@ pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
 /// Maximum number of Merkle tree leaves whose hashes repair computes from the store in one batch. Each leaf takes 96
 /// bytes of memory while its batch is read.
 pub const LEAVES_READ_MAX: usize = 1024;
-/// Maximum memory of all repair comparisons of a shard, in bytes: the cached hash tree leaves, plus the leaves that
-/// each scan is reading.
+/// Maximum memory that a shard uses for Merkle tree comparisons, in bytes. It covers the cached leaves and the leaves
+/// that running scans are computing.
 pub const COMPARISONS_BYTES_MAX: usize = FINGERPRINT_BYTES_MAX + (SURVEYS_MAX + PULLS_MAX) * LEAVES_READ_MAX * 96;
 /// Maximum depth to which repair subdivides a virtual node's token range. Each level splits a range into eight. This
 /// depth is enough for 10^14 objects.
 pub const PART_LEVEL_MAX: u32 = 15;
-/// Maximum number of repair pulls (fetches of missing data from another replica) that one shard runs concurrently. One
-/// pull can work while another waits for an answer.
+/// Maximum number of concurrent anti-entropy repair sessions in which a shard fetches missing data from other replicas.
+/// Running several lets one work while another waits for an answer.
 pub const PULLS_MAX: usize = 4;
 /// Maximum number of concurrent repair scans that a shard runs for its peers. Further requests get `Busy`.
 pub const SURVEYS_MAX: usize = 64;
-/// Maximum number of concurrent repair scans that a shard runs for a single remote shard, so that no peer takes all
-/// capacity. The limit is twice the number of repairs that a peer runs at once, because the scans of repairs that the
-/// peer has abandoned may still be running.
+/// Maximum number of concurrent repair scans that a shard serves for one remote shard, so that no peer takes all
+/// capacity. It is twice the number of repair sessions that a peer runs at once, because scans for abandoned sessions
+/// may still be running.
 pub const SURVEYS_PEER_MAX: usize = 2 * PULLS_MAX;
-/// Maximum total size of the objects that repair scans for peers hold in memory, in bytes. It fits a few objects of the
-/// maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
+/// Maximum total size of the objects that a shard buffers while serving its peers' repair requests, in bytes. It fits a
+/// few objects of the maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
 pub const SURVEYS_BYTES_MAX: usize = 4 * OBJECT_BYTES_MAX;
-/// Maximum number of token ranges whose hashes repair requests from another replica in one message. The answer has 68
-/// bytes for each range.
+/// Maximum number of token ranges in one repair request for Merkle tree hashes. The answer has 68 bytes for each range.
 pub const COMPARE_PARTS_MAX: usize = 512;
 /// If a token range differs between two replicas and has at most this many objects, repair fetches the objects. A
 /// larger range is split and compared again.
@@ -291,45 +289,44 @@ pub const FEW_OBJECTS: u32 = 16;
 /// Approximate number of objects that repair requests from another replica at a time. Merging them takes a few tenths
 /// of a millisecond, during which client requests wait.
 pub const WANTED_OBJECTS: u32 = 32;
-/// Maximum number of objects in one answer to a repair request, if the receiver merges them one by one. Bulk copies,
-/// which skip the merge, have a higher limit.
+/// Maximum number of objects in one repair answer when the receiver merges them one by one. Bulk copies skip the merge
+/// and have a higher limit.
 pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
-/// Maximum number of object hashes in one request of an incremental repair. The requesting replica sends the hashes of
-/// its recently written objects, so that the answering replica can omit those objects. The limit equals two pages of a
-/// store scan.
+/// Maximum number of object hashes in one incremental repair request. The requester sends the hashes of its own
+/// recently written objects, so that the other replica can leave them out of its answer. The limit equals two pages of
+/// a store scan.
 pub const NAMED_CHANGES: usize = 1024;
-/// Time limit of a repair scan for recently written objects, after which it returns a partial result. It is well below
-/// the requester's timeout, [`PULL_ANSWER_MIN`].
+/// Time limit of the scan that finds recently written objects for an incremental repair. At the limit the scan returns
+/// a partial result. The limit is well below the requester's timeout, [`PULL_ANSWER_MIN`].
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
-/// The interval at which a replica runs an incremental repair from each other replica of the same keys. An incremental
-/// repair fetches only what the other replica has written since the previous repair. So the repair after a restart has
-/// to catch up on only one interval of writes from before the restart.
+/// How often a replica runs an incremental repair with each other replica of its keys. An incremental repair fetches
+/// only what the other replica has written since the previous one. After a restart, repair therefore has to revisit at
+/// most one interval of earlier writes.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
-/// The number of restarts for which a shard's repair cursors stay valid. A repair cursor is a position in the shard's
-/// log from which another replica continues incremental repair. A replica with an older cursor must do a full
+/// The number of restarts across which a shard's log positions stay valid for incremental repair. Other replicas
+/// remember such a position as the cursor from which to continue. A replica with an older cursor must do a full
 /// comparison.
 pub const FORMER_RUNS_MAX: usize = 16;
 /// Maximum number of repair cursors that a shard saves across a restart. A cursor records how far one group of keys is
-/// synchronized with one other replica. Without the cursor, the two replicas must compare those keys in full. Each
-/// cursor takes 50 bytes, and all must fit into 1 MiB.
+/// synchronized with one other replica. If it is not saved, those keys need a full comparison. Each cursor takes 50
+/// bytes, and all must fit into 1 MiB.
 pub const SAVED_PAIRS_MAX: usize = 20_000;
-/// Maximum number of token ranges whose objects repair requests from another replica in one message.
+/// Maximum number of token ranges in one repair request that fetches objects from another replica.
 pub const WANTED_PARTS_MAX: usize = 256;
 /// A replica that answers a repair request stops adding objects once they exceed this many bytes. A single object may
 /// be larger.
 pub const OBJECTS_ANSWER_BYTES: usize = 1024 * 1024;
-/// Approximate number of objects per request when repair copies a range in bulk, storing the objects without merging
-/// them. Processing them takes a few tenths of a millisecond.
+/// Approximate number of objects per request when repair copies a range in bulk, without merging. Storing that many
+/// takes a few tenths of a millisecond.
 pub const FILL_OBJECTS: u32 = 256;
-/// Maximum number of objects in one answer to a repair request. It is more than a request aims for, because the
-/// requester can only estimate how many objects a token range holds.
+/// Maximum number of objects in one answer to a repair request. It is twice the target size of a bulk request, because
+/// the requester can only estimate how many objects a token range holds.
 pub const OBJECTS_ANSWER_MAX: usize = 2 * FILL_OBJECTS as usize;
 /// The batch size, in bytes, when repair copies objects in bulk. Each batch is written directly to the sorted store,
 /// bypassing the log. The next batch can be collected during that write.
 pub const INGEST_BYTES: usize = 16 * 1024 * 1024;
-/// When repair copies data in bulk, it joins adjacent token ranges into one request until they hold this many objects.
-/// Longer ranges would be slow: for every page of its answer, the sending replica lists all keys that its memtable has
-/// in the whole range.
+/// The number of objects up to which a bulk copy combines adjacent token ranges into one request. Larger ranges would
+/// be slow, because the sender lists all its memtable keys in the whole range for every page that it sends.
 pub const FILL_RANGE_OBJECTS: u32 = 8192;
 /// Maximum size of the stored records in one message when repair copies data in bulk, in bytes.
 pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
@@ -366,19 +363,19 @@ pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
 pub const FULL_DISK_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum time for which repair avoids fetching from a replica that has failed to answer.
 pub const SILENT_SOURCE_PAUSE_MAX: Duration = Duration::from_secs(4);
-/// The pause before repair fetches again from a replica that did not answer or was itself missing data. More urgent
-/// repairs may run sooner. The fetch must be repeated, because tombstones can be purged only after repair has fetched
-/// from every other replica while that replica was intact.
+/// The pause before repair retries a replica that did not answer or was itself missing data. More urgent repairs may
+/// run sooner. The retry is needed before tombstones can be purged: that requires a successful fetch from every other
+/// replica, each with complete data.
 pub const HEAR_WHOLE_AFTER: Duration = Duration::from_secs(2);
-/// The delay between losing contact with a node and starting repair from the remaining replicas. The last writes that
-/// the lost node coordinated may have missed this replica. The delay gives those writes time to arrive at the other
-/// replicas.
+/// The delay between losing contact with a node and starting repair with the remaining replicas. The lost node's last
+/// writes may not have reached this replica. The delay lets them arrive at the other replicas first, so that repair
+/// finds them there.
 pub const COMPARE_AFTER_LOSS: Duration = Duration::from_secs(1);
 /// The default interval between sweeps, the cluster-wide rounds that let tombstones expire. A deleted object is purged
 /// by the third sweep after its deletion.
 pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// The interval between full Merkle tree comparisons with another replica. Full comparisons take the place of
-/// incremental repair as long as this shard knows no position in that replica's log to continue from.
+/// The interval between full Merkle tree comparisons with another replica. They are used while incremental repair is
+/// impossible, because this shard has no position in that replica's log to resume from.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
 /// The default rate at which a shard reads and merges data for repair, in bytes per second. This takes about a tenth of
 /// one CPU core.
@@ -386,32 +383,32 @@ pub const REPAIR_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(32 * 1024 * 1024).
 /// The cost, in bytes, that the repair rate limiter charges for reading an object, in addition to the object's size. It
 /// stands for a few microseconds of work.
 pub const READ_COST_BYTES: u64 = 1024;
-/// The cost, in bytes, that the repair rate limiter charges for reading only an object's digest, in addition to the
-/// key's length. The cost equals the size of the object's entry in a scan summary. At the default repair rate, it lets
-/// a shard that is not busy list about 350,000 keys a second.
+/// The fixed cost, in bytes, that the repair rate limiter charges for reading only an object's digest. The key's length
+/// is charged on top. The cost equals the size of the object's entry in a scan summary. At the default repair rate, an
+/// idle shard can list about 350,000 keys a second.
 pub const LIST_COST_BYTES: u64 = 64;
-/// The cost, in bytes, that the repair rate limiter charges for merging an object, in addition to the object's size. It
-/// stands for the 25 microseconds that the lookup, the log append and the memtable insert take.
+/// The fixed cost, in bytes, that the repair rate limiter charges for merging an object, on top of the object's size.
+/// It represents 25 microseconds of work: the lookup, the log append and the memtable insert.
 pub const MERGE_COST_BYTES: u64 = 8 * 1024;
-/// The cost, in bytes, that the repair rate limiter charges for removing a key of a dropped keyspace. It stands for a
-/// few microseconds of work in log, memtable and checkpoint. A removal needs no lookup.
+/// The cost, in bytes, that the repair rate limiter charges for removing a key of a dropped keyspace. It represents a
+/// few microseconds of work on the log, the memtable and the checkpoint. A removal needs no lookup.
 pub const REMOVE_COST_BYTES: u64 = 1024;
 /// The cost, in bytes, that the repair rate limiter charges for storing a bulk-copied object without a merge, in
 /// addition to the object's size.
 pub const INGEST_COST_BYTES: u64 = 1024;
-/// The burst size of the repair rate limiter: repair must pause once it is this far ahead of its allowed rate. The
-/// burst is short, because client requests wait while repair works.
+/// The burst allowance of the repair rate limiter, as a duration. Repair pauses once it is this far ahead of its
+/// allowed rate. The burst is short, because client requests wait while repair works.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);
 /// The CPU load of a shard, in percent, above which repair slows down, because client requests start to queue.
 pub const BUSY_PERCENT: u8 = 80;
-/// Limits how far repair slows down under load: it never drops below its configured rate divided by this number. This
-/// ensures that a lost disk is eventually refilled.
+/// The largest factor by which load may slow repair down from its configured rate. The limit ensures that a lost disk
+/// is eventually refilled.
 pub const PACE_LEAST_SHARE: u64 = 4;
-/// Sets how quickly repair speeds up again after it was slowed down under load. Each measurement that finds the shard
-/// not busy adds the full rate divided by this number. Returning to the full rate takes a few seconds.
+/// Sets how quickly repair speeds up after being throttled under load. Each time the shard is measured as not busy, the
+/// rate rises by the full rate divided by this number. Returning to the full rate takes a few seconds.
 pub const PACE_STEPS: u64 = 32;
-/// The hints for one replica group (the keys with the same virtual node and replication factor) may use at most the
-/// total hint space divided by this number. This keeps one failed replica from using up all the space.
+/// The divisor that caps one replica group's share of the hint space, so that hints for one failed replica cannot fill
+/// it. A replica group is the set of keys with the same virtual node and replication factor.
 pub const HINT_VNODE_PART: u64 = 16;
 /// The default limit for all hints of a shard, in bytes.
 pub const HINT_BYTES_SHARD_MAX: u64 = 1024 * 1024 * 1024;
@@ -420,8 +417,8 @@ pub const HINT_OFFER_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of queued hint offers (notices that another node holds hints for this shard). Further offers are
 /// dropped, and their senders repeat them.
 pub const HINT_OFFERS_MAX: usize = 4096;
-/// Maximum number of corrupt objects that a shard tracks until they are replaced. Further ones are detected again
-/// later.
+/// Maximum number of corrupt objects that a shard remembers until repair replaces them. Any others are forgotten, and
+/// detected again later.
 pub const DAMAGED_KEYS_MAX: usize = 4096;
 /// Maximum number of stale keys that a shard fetches concurrently for read repair.
 pub const READ_REPAIRS_MAX: usize = 64;
@@ -447,11 +444,11 @@ pub const PHI_DEVIATION_MIN: Duration = Duration::from_millis(150);
 /// A link that receives no data for this long is closed, regardless of the failure detector's phi. This equals six
 /// missed heartbeats.
 pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The longest normal gap between two periodic checks of a shard's links. A longer gap means that the shard itself has
-/// stalled. The shard then does not suspect peers for having been silent.
+/// The longest normal gap between two periodic checks of a shard's connections. A longer gap means that the shard
+/// itself has stalled, so it does not suspect its peers for their silence.
 pub const LINK_LOOK_INTERVAL_MAX: Duration = Duration::from_millis(250);
-/// Unused links between shards without common vnodes are closed after this time. Gossip opens such a link in every
-/// round, and each link costs heartbeats.
+/// The idle timeout of connections between shards that share no virtual node. They are not kept open, because gossip
+/// opens one in every round and each costs heartbeats.
 pub const LINK_IDLE_AFTER: Duration = Duration::from_secs(10);
 /// The delay before a peer is told that a one-way message to it was lost. The peer reacts by starting repair. Without
 /// the delay, the repair traffic would arrive while the send queue is still full.
@@ -459,11 +456,11 @@ pub const LINK_NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before an unreachable shard is dialled again. It doubles up to [`LINK_PAUSE_MAX`].
 pub const LINK_PAUSE_MIN: Duration = Duration::from_millis(50);
 pub const LINK_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The number of consecutive failed dials after which a shard is considered to be in a long outage. That many dials
-/// take about seven seconds. They take less time if several addresses are being tried for the shard's node.
+/// The number of consecutive failed connection attempts after which a shard's outage counts as long. These attempts
+/// take about seven seconds, or less while several addresses are being tried for the node.
 pub const LINK_FAILURES_LONG: u32 = 10;
-/// The initial time for which an address is not dialled after the wrong node has answered there. The time doubles with
-/// each such answer, because the wrong node logs every connection attempt.
+/// The initial backoff for an address at which the wrong node has answered. It doubles with each such answer, because
+/// that node logs every connection attempt.
 pub const ADDRESS_REST_MIN: Duration = Duration::from_secs(10);
 pub const ADDRESS_REST_MAX: Duration = Duration::from_secs(600);
 /// When two shards need a link, the one with the higher ID waits this long before it dials. The delay covers a few
@@ -474,11 +471,11 @@ pub const LINKS_WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Shortest time between two rounds of gossip.
 pub const GOSSIP_ROUND_MIN: Duration = Duration::from_secs(1);
-/// The interval between gossip rounds is this duration times the number of members, but at least `GOSSIP_ROUND_MIN`. It
-/// grows with the cluster, because a round sends a four-byte version for each member.
+/// The interval between gossip rounds, per cluster member. The total is at least `GOSSIP_ROUND_MIN`. It grows with the
+/// cluster, because each round sends a four-byte version number for every member.
 pub const GOSSIP_ROUND_PER_NODE: Duration = Duration::from_millis(2);
-/// A member gossips its unchanged state again after this duration times the number of members, but no sooner than
-/// `GOSSIP_ROUND_MIN`. The interval grows with the cluster, because every state is sent to all members.
+/// The interval at which a member gossips its state again even if unchanged, per cluster member. The total is at least
+/// `GOSSIP_ROUND_MIN`. It grows with the cluster, because every state is sent to all members.
 pub const GOSSIP_SAY_AGAIN_PER_NODE: Duration = Duration::from_millis(30);
 /// Maximum number of member states that one gossip message carries, and that it requests. The rest follow later.
 pub const GOSSIP_NEWS_MAX: usize = 256;
@@ -496,8 +493,8 @@ pub const GOSSIP_URGENT_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of members that must report a shard as unreachable before it is suspected, if the cluster has that many.
 pub const GOSSIP_ACCUSERS_MIN: usize = 2;
 
-/// The number of members that vote on topology changes (the keepers), if there are enough racks. A majority remains if
-/// two of them fail.
+/// The number of members that vote on topology changes, provided that there are enough racks. With five voters, a
+/// majority survives two failures.
 pub const MEMBERS_KEEPING_MAX: usize = 5;
 /// The time after which a topology proposal is sent again to the keepers (voting members) that have not answered.
 pub const AGREE_AGAIN_AFTER: Duration = Duration::from_millis(300);
@@ -510,16 +507,16 @@ pub const TOPOLOGY_ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Maximum number of members to which a new topology is pushed directly. The other members notice the new epoch and
 /// request the topology themselves.
 pub const TOPOLOGY_TOLD_MAX: usize = 16;
-/// Maximum number of a member's votes on a topology change that may be waiting to be written to disk. Further requests
-/// for a vote get no answer, and the proposer must repeat them.
+/// Maximum number of votes on topology changes that a member may have waiting for its disk. Further vote requests get
+/// no answer, and the proposer must repeat them.
 pub const AGREE_ANSWERS_MAX: usize = 32;
 
 /// The time after which a client may retry after `Busy`: a few group commits.
 pub const BUSY_RETRY_AFTER: Duration = Duration::from_millis(20);
 /// This node compares its clock with a peer's only if a message from that peer has arrived within this time.
 pub const CLOCK_HEARD_WITHIN: Duration = Duration::from_secs(10);
-/// The time window for estimating a peer's clock offset, which is taken from the window's least delayed message. The
-/// window is long enough to contain a message that was not queued.
+/// The time window for estimating a peer's clock offset. The estimate uses the least delayed message in the window. The
+/// window is long enough to include a message that had no queueing delay.
 pub const CLOCK_WINDOW: Duration = Duration::from_millis(500);
 /// Maximum number of peers whose clocks are compared with this node's: enough for large clusters.
 pub const CLOCK_PEERS_MAX: usize = 1024;
@@ -539,18 +536,18 @@ pub const TEXT_BYTES_MAX: usize = 255;
 /// their link with data traffic.
 pub const CALL_BODY_BYTES_MAX: usize = 256 * 1024;
 pub const NODES_MAX: usize = 4096;
-/// A topology recovery raises the epoch to the next multiple of this number. A recovery is needed when a majority of
-/// the members that vote on topology changes is lost. The remaining members then decide in their place.
+/// A topology recovery raises the epoch to the next multiple of this number. A recovery is needed when most of the
+/// voting members are lost, so that no topology change can reach a majority. The surviving members then decide instead.
 pub const RECOVERY_EPOCHS: u64 = 1 << 48;
 /// A readmission raises the topology epoch to the next multiple of this number. A readmission is the topology change
-/// that lets members vote again after they were started on copies of their data directories.
+/// that lets members vote again after they were started from copies of their data directories.
 ///
-/// The jump is far larger than the number of ordinary topology changes that can have happened since the copies were
-/// made. The jump is also far smaller than [`RECOVERY_EPOCHS`]. So members that a topology recovery has abandoned
-/// cannot overtake the recovered cluster's epoch by starting from copies and readmitting each other.
+/// The jump far exceeds the number of ordinary topology changes that can have happened since the copies were made. It
+/// is also far smaller than [`RECOVERY_EPOCHS`], the jump of a topology recovery. So members that were excluded by a
+/// recovery cannot overtake the recovered cluster's epoch by readmitting each other.
 pub const READMISSION_EPOCHS: u64 = 1 << 24;
-/// The largest valid topology epoch; messages with a later one are ignored. No cluster reaches it. Above it, a recovery
-/// could not jump to the next multiple of [`RECOVERY_EPOCHS`] without overflow.
+/// The largest valid topology epoch; messages with a later one are ignored. No cluster reaches it in practice. It
+/// leaves space for a topology recovery to jump to the next multiple of [`RECOVERY_EPOCHS`] without overflow.
 pub const EPOCH_MAX: u64 = u64::MAX - RECOVERY_EPOCHS;
 pub const KEYSPACES_MAX: usize = 1024;
 
@@ -567,7 +564,7 @@ pub const ACCESS_BYTES_MAX: usize = 512 * 1024;
 const _: () = assert!(VALUE_BYTES_MAX + KEY_BYTES_MAX + CONTEXT_BYTES_MAX < FRAME_BODY_BYTES_MAX / 4);
 const _: () = assert!(2 * VALUE_BYTES_MAX + CONTEXT_BYTES_MAX < OBJECT_PUT_BYTES_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX + CONTEXT_BYTES_MAX + 1024 < FRAME_BODY_BYTES_MAX);
-// The object header's 16-bit count must hold the number of versions in a merge of all replicas' objects.
+// Merging the objects of all replicas must not overflow the 16-bit sibling count in the object header.
 const _: () = assert!(SIBLINGS_STORED_MAX * REPLICAS_MAX <= u16::MAX as usize);
 // The largest gossip message fits into a frame.
 const _: () =

@@ -39,7 +39,7 @@ impl KeyState {
         Ok(Some(value.slice_ref(fields)))
     }
 
-    /// Replaces the value with a hash of these encoded fields. The expiry time is unchanged.
+    /// Replaces the value with a Redis hash that has these encoded fields. The expiry time is unchanged.
     pub(crate) fn put_hash(&mut self, fields: &[u8]) {
         self.value = Some(encode_hash(fields));
     }
@@ -49,8 +49,8 @@ impl KeyState {
         self.value = Some(encode_string(text.into()));
     }
 
-    /// Returns the value's buffer address and length, and its expiry time. Comparing them before and after a command
-    /// detects writes, because a read-only command leaves them unchanged.
+    /// Returns a cheap snapshot for detecting writes: the value's address and length, and its expiry time. A read-only
+    /// command leaves all three unchanged, so the caller compares them before and after a command.
     pub(crate) fn identity(&self) -> (Option<(*const u8, usize)>, Option<u64>) {
         (self.value.as_ref().map(|value| (value.as_ptr(), value.len())), self.expires_at)
     }

@@ -43,7 +43,8 @@ pub enum ProtocolError {
     LineTooLong,
     /// Too many arguments or bytes for a client that has not logged in.
     BeforeLogin,
-    /// The input is an HTTP request. It gets no reply, because a web page must not be able to send commands.
+    /// The input is an HTTP request. The connection is closed without a reply, so that a web page cannot send Redis
+    /// commands through a browser.
     Http,
 }
 
@@ -127,7 +128,8 @@ impl Parser {
         Arguments { bytes, places: core::mem::take(&mut self.places) }
     }
 
-    /// Discards the state of a partly parsed command. Call it after consuming that command's bytes without the parser.
+    /// Discards the state of a partly parsed command. Call it when other code, such as the `GET` fast path, has
+    /// consumed that command's bytes.
     pub fn restart(&mut self) {
         (self.missing, self.read) = (None, 0);
         self.places.clear();

@@ -93,7 +93,8 @@ impl<'a> Reply<'a> {
         self.array(if self.protocol == Protocol::Resp3 { pairs } else { 2 * pairs });
     }
 
-    /// Begins a pair: a nested array in RESP3, nothing in RESP2.
+    /// Begins one pair in an array of pairs. RESP3 nests each pair in its own array. RESP2 uses a flat array, so
+    /// nothing is written.
     pub(crate) fn pair(&mut self) {
         if self.protocol == Protocol::Resp3 {
             self.array(2);

@@ -171,7 +171,8 @@ impl RespSession {
         &mut self.watch
     }
 
-    /// True if the connection is in RESP2 subscriber mode, in which messages cannot be told from replies.
+    /// True if the connection uses RESP2 and has subscriptions. Most commands are then refused, because a RESP2 client
+    /// cannot distinguish published messages from replies.
     fn is_subscriber(&self) -> bool {
         self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()
     }
@@ -260,7 +261,8 @@ impl RespSession {
                 info::config(node, patterns.iter().map(|pattern| &pattern[..]), &mut reply);
             }
             ConnectionCommand::Info(sections) => reply.text(&info::info(node, moment.now, &sections)),
-            // Cluster clients ask all nodes and concatenate the lists, so each node lists only its own slots.
+            // A cluster client sends a key listing command to every node and concatenates the results. So each node
+            // lists only the keys in its own hash slots.
             ConnectionCommand::List(list) if node.rules.is_cluster && list.reply != ListReply::Any => {
                 return Ok(Step::List(KeyList { slots: Some(node.cluster.own_slots()), ..list }));
             }

@@ -1,7 +1,7 @@
-//! `SUBSCRIBE` for the channels on which a Sentinel announces a failover.
+//! Implements `SUBSCRIBE`, only for the channels on which Redis Sentinel announces failovers.
 //!
-//! Clients that use nodes as Sentinels subscribe and wait. Every node is always a master, so no message is ever
-//! published.
+//! Clients that use rondo nodes as Sentinels subscribe to these channels. Every node is always a master, so no message
+//! is ever published.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::commands::CommandError;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Reply;
 
-/// Prefixes of the Sentinel event names that do not begin with `+` or `-`.
+/// Most Redis Sentinel event names begin with `+` or `-`. These are the prefixes of the remaining ones.
 const EVENTS: [&[u8]; 4] = [b"failover-", b"no-good-slave", b"selected-slave", b"switch-master"];
 
 /// `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` or `PUNSUBSCRIBE`.

@@ -3,8 +3,8 @@
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 use crate::node::NodeId;
 
-/// The generation number in a node's writer ID. A node takes a new number whenever it may have forgotten some of the
-/// dots (write IDs) that it has created. The node makes the new number durable before it serves requests.
+/// The generation number in a node's writer ID. A node picks a new number whenever it may have forgotten some of its
+/// own writes, so that no write ID (dot) is reused. The new number is on disk before the node serves requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Incarnation(pub u32);
 

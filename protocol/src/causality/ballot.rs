@@ -26,12 +26,12 @@ impl Ballot {
         self
     }
 
-    /// Returns a substitute version for a value that was overwritten within its own Paxos attempt. All writes of an
-    /// attempt share this ballot, but two different values must not be reported with the same version. No register ever
-    /// stores the substitute.
+    /// Returns the version to report for a write that was overwritten by a later write in the same Paxos attempt. All
+    /// writes of an attempt share this ballot, but two different values must not be reported with the same version. The
+    /// returned version is never stored as a register's version.
     ///
-    /// The substitute is this ballot with its actor ID lowered by one. It still sorts after all versions from before
-    /// the attempt, because no other actor of the same node has used the ballot's timestamp.
+    /// It is this ballot with its actor ID lowered by one. It still sorts after all versions from before the attempt,
+    /// because no other actor of the same node has used the ballot's timestamp.
     #[must_use]
     pub(crate) fn replaced(mut self) -> Ballot {
         self.dot.actor = ActorId::from_u64(self.dot.actor.to_u64().saturating_sub(1));

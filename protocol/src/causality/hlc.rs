@@ -107,7 +107,8 @@ impl HybridClock {
     pub fn tick(&mut self, now: Now) -> Result<Hlc, ClockError> {
         let next = self.next(now);
         check_skew(now, next)?;
-        // `next` saturates at the largest timestamp. Fail in that case too, because no timestamp may be returned twice.
+        // `next == self.last` means that the clock has saturated at the largest timestamp. Fail then too, because no
+        // timestamp may be issued twice.
         if next > self.bound || next == self.last {
             return Err(ClockError::BoundReached);
         }
@@ -128,29 +129,29 @@ impl HybridClock {
         Ok(())
     }
 
-    /// Advances the clock so that all future ticks are later than `seen`, without checking for clock skew. If `seen` is
-    /// too far ahead, ticks fail until the wall clock has caught up.
+    /// Advances the clock so that all future timestamps are later than `seen`, without checking for clock skew. If
+    /// `seen` is too far ahead, the clock issues no timestamps until the wall clock has caught up.
     pub fn pass(&mut self, seen: Hlc) {
         self.last = self.last.max(seen);
     }
 
-    /// Returns a higher upper bound for the clock if one is due. The caller must persist it. A new bound becomes due
-    /// when the clock comes close to the current bound: within half of [`HLC_BOUND_AHEAD`], plus the extra time allowed
-    /// for a slow disk. After a `BoundReached` error the result is always `Some`.
+    /// Returns a new, higher limit for the clock's timestamps if one is due. The caller must persist it. A new limit is
+    /// due when the clock is close to the current one: within half of [`HLC_BOUND_AHEAD`], plus the margin for a slow
+    /// disk. After a `BoundReached` error the result is always `Some`.
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
         // Cap the new bound at the tolerated clock skew, as `tick` does, so that a node that restarts at its bound can
         // write again after a millisecond.
         let wanted = next.plus(HLC_BOUND_AHEAD).min(latest_tolerated(now)).plus(self.lead);
         let is_low = self.bound < next.plus(HLC_BOUND_AHEAD / 2 + self.lead);
-        // Near the clock skew limit, every put could raise the bound slightly. Wait until the increase is worth a log
-        // record.
+        // When the clock runs almost as far ahead as tolerated, `wanted` grows only slightly with each put. Raise the
+        // persisted bound only if the increase is worth a log record.
         let is_worth_it = self.bound < next || self.bound.plus(HLC_BOUND_AHEAD / 4) <= wanted;
         (is_low && is_worth_it && self.bound < wanted).then_some(wanted)
     }
 
-    /// Sets the extra time by which future upper bounds of the clock are set further ahead, to allow for a slow disk.
-    /// The timestamps that the clock issues still stay within [`CLOCK_SKEW_MAX`] of the wall clock.
+    /// Sets an extra margin for a slow disk. The margin is added to each future timestamp limit that the clock asks to
+    /// have persisted. Issued timestamps still stay within [`CLOCK_SKEW_MAX`] of the wall clock.
     pub fn set_lead(&mut self, lead: Duration) {
         self.lead = lead;
     }
@@ -189,7 +190,8 @@ fn check_skew(now: Now, time: Hlc) -> Result<(), ClockError> {
     if time <= latest_tolerated(now) { Ok(()) } else { Err(ClockError::TooFarAhead) }
 }
 
-// `BoundReached` must always be recoverable, so `bound_wanted` must return a bound later than the next tick.
+// These assertions ensure that `bound_wanted` returns a bound above the next timestamp. Otherwise the clock could not
+// recover from a `BoundReached` error.
 const _: () = assert!(HLC_BOUND_AHEAD.as_millis() < CLOCK_SKEW_MAX.as_millis());
 const _: () = assert!(HLC_BOUND_AHEAD.as_millis() >= 4);
 

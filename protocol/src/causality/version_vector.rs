@@ -17,7 +17,7 @@ use super::{ActorId, Dot, Hlc};
 pub struct VersionVector(Bytes);
 
 impl VersionVector {
-    /// Wraps already validated entries.
+    /// Creates a version vector from encoded `entries`, which the caller has already validated.
     pub(crate) fn from_checked(entries: Bytes) -> VersionVector {
         VersionVector(entries)
     }

@@ -47,8 +47,8 @@ pub(super) struct Addresses {
     members: BTreeMap<NodeId, Search>,
 }
 
-/// A counter that increases each time the search for a member's address moves on after a failed dial. Each dial
-/// remembers the value at its start, so that overlapping dials advance the search only once.
+/// The step number of the search for a member's address. It increases when a failed connection attempt advances the
+/// search. Each attempt remembers the number from its start, so that concurrent failures advance the search only once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct SearchStep(u32);
 
@@ -56,14 +56,14 @@ pub(super) struct SearchStep(u32);
 #[derive(Debug)]
 struct Search {
     agreed: Arc<str>,
-    /// An address to retry. It takes priority over all others until a failure at it is recorded or the search ends.
+    /// The address at which the member last answered. It is used until a connection attempt to it fails.
     found: Option<Arc<str>>,
-    /// An address that is dialled once more before any other.
+    /// An address to retry. It takes priority over all others until a failure at it is recorded or the search ends.
     repeated: Option<Arc<str>>,
     /// The 1-based position of the next seed address to try. 0 means that the search has not started.
     next: usize,
-    /// True if the next dial goes to the address that the topology records for the member. Such dials alternate with
-    /// dials to the seed addresses.
+    /// True if the next connection attempt goes to the member's address in the topology. The search alternates between
+    /// that address and the seed addresses.
     is_agreed_due: bool,
     step: SearchStep,
     /// The seed addresses at which the wrong node answered, keyed by their position in the seed list. Each value holds
@@ -130,8 +130,8 @@ impl Addresses {
         }
     }
 
-    /// Returns the step counter of the search for the address of `node`. A dial stores the value when it starts. If the
-    /// dial fails, it advances the search only if the counter is still the same.
+    /// Returns the current step number of the search for `node`'s address. A connection attempt remembers this number
+    /// when it starts. Its failure advances the search only if the number is still the same.
     pub(super) fn step(&self, node: NodeId) -> SearchStep {
         self.members.get(&node).map(|search| search.step).unwrap_or_default()
     }
@@ -143,8 +143,8 @@ impl Addresses {
         }
     }
 
-    /// Makes all dials to `node` use `address`. This lasts until [`Addresses::failed`] reports a failure at that
-    /// address, or the search for the node ends.
+    /// Pins `address` as the address to dial for `node`. It stays pinned until [`Addresses::failed`] reports a failure
+    /// there, or the search for the node's address ends.
     pub(super) fn repeat(&mut self, node: NodeId, address: Arc<str>) {
         if let Some(search) = self.members.get_mut(&node) {
             search.repeated = Some(address);

@@ -11,10 +11,10 @@ use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ring::{Copies, ReplicaGroup, VNode, shard_of};
 use crate::view::ClusterView;
 
-/// Returns the counterparts of the local shard `own`: the shards of other nodes that are responsible for some of the
-/// same virtual nodes. `shards` is this node's shard count.
+/// Returns the shards of other nodes that are responsible for some of the same virtual nodes as the local shard `own`.
+/// `shards` is this node's shard count.
 ///
-/// The map's value is true if both `own` and the counterpart store a replica of one such virtual node.
+/// A remote shard maps to true if it and `own` both store a replica of the same virtual node.
 pub(super) fn counterparts(
     view: &ClusterView,
     own: ShardIndex,

@@ -43,7 +43,7 @@ pub struct Gossip {
     members: Vec<Member>,
     places: BTreeMap<NodeId, usize>,
     me: usize,
-    /// Indices of all other members. Each random selection of gossip targets reshuffles them.
+    /// The indices of all other members. The list is reshuffled whenever gossip targets are picked at random.
     others: Vec<usize>,
     random: u64,
     next_round: Instant,
@@ -63,7 +63,7 @@ struct Member {
 /// The latest status report that gossip has delivered for a member.
 #[derive(Clone, Debug)]
 struct Heard {
-    /// The time of the report, by this node's clock.
+    /// When the member created this status report, by this node's clock.
     said: Instant,
     state: NodeState,
 }
@@ -133,8 +133,8 @@ impl Gossip {
         let answer = if epoch == self.epoch {
             self.answer(&versions, &wanted, now)
         } else {
-            // The sender is in another epoch, so its indices refer to a different member list. Reply with only this
-            // node's own report, which reveals that the epochs differ.
+            // The sender has a different topology epoch, so its indices refer to a different member list. Reply with
+            // only this node's own status report, which shows the sender that the epochs differ.
             let own = (!versions.is_empty()).then(|| self.news_of(self.me, now)).flatten();
             GossipMessage { news: own.into_iter().collect(), ..GossipMessage::default() }
         };
@@ -177,12 +177,13 @@ impl Gossip {
         if let Some(Heard { state: known, .. }) = &mut member.heard
             && known.life == state.life
         {
-            // Members on an older protocol version drop unknown fields when they relay a report. Keep such fields if
-            // they are already known, and accept them if another member delivers them later.
+            // Members on an older protocol version strip unknown fields from the status reports that they relay. So
+            // keep the fields that this node already has, and fill in missing ones if a complete copy arrives later.
             let known_addr = known.details.as_ref().and_then(|details| details.redis_addr.clone());
             match &mut state.details {
                 Some(details) => {
-                    // Keep the known Redis address, which cannot change while the member's process runs.
+                    // If the status report lacks the Redis address, keep the known one. It cannot change while the
+                    // member's process runs.
                     details.redis_addr = details.redis_addr.take().or(known_addr);
                     if version == member.version {
                         known.details = Some(details.clone());
@@ -195,8 +196,8 @@ impl Gossip {
             return;
         }
         if place == self.me {
-            // This report about the local node predates its restart, or is bogus. Give the current state a later
-            // version, so that it supersedes the report.
+            // A status report about this node is newer than its own, so it predates a restart or is bogus. Raise this
+            // node's version above it, so that the current state wins.
             self.members[place].version = version.next();
             self.urgent.insert(place);
             return;
@@ -218,7 +219,7 @@ impl Gossip {
     /// round. A member's first status report is never urgent.
     fn is_urgent(&self, place: usize, state: &NodeState, now: Instant) -> bool {
         let Some(Heard { state: before, .. }) = &self.members[place].heard else { return false };
-        // A new epoch is urgent only in the first report that mentions it.
+        // A new topology epoch is gossiped urgently only if no known status report mentions it yet.
         let mut heard = self.members.iter().filter_map(|member| member.heard.as_ref());
         let is_new_epoch = before.epoch < state.epoch && heard.all(|heard| heard.state.epoch < state.epoch);
         let is_news = (before.complete, before.settled) < (state.complete, state.settled);

@@ -58,7 +58,8 @@ pub enum LinkAction {
     Dial {
         to: PeerShard,
         address: Arc<str>,
-        /// The timestamp to put in the handshake message. It is sent unchanged, however long it takes to connect.
+        /// The timestamp to put in the handshake message: the time at which the connection attempt began. It must not
+        /// be updated, however long connecting takes.
         at: Instant,
     },
     Say {
@@ -79,7 +80,8 @@ pub enum LinkAction {
     },
 }
 
-/// The result of a handshake on a new link: the peer's greeting, and the negotiated protocol version.
+/// The result of a handshake on a new connection: the peer's description of itself, and the negotiated protocol
+/// version.
 pub type Caller = (PeerGreeting, PeerVersion);
 
 /// A summary of one batch of messages received on a link.
@@ -236,8 +238,8 @@ impl Links {
         }
     }
 
-    /// If the lost `message` is a one-way message, schedules a warning to `peer` that it has missed messages. Lost
-    /// requests need no warning, because their sender notices the missing answer.
+    /// Records that `message` to `peer` was lost. If it was a one-way message, schedules a warning to tell the peer. A
+    /// lost request needs no warning, because its sender notices the missing answer.
     fn note_loss(&mut self, peer: PeerShard, message: &PeerMessage, now: Instant) {
         if is_notice(message)
             && let Some(route) = self.routes.get_mut(&peer)
@@ -260,8 +262,8 @@ impl Links {
         self.open.get(link).map_or(PeerVersion::LOWEST, |link| link.version)
     }
 
-    /// True if `node` has refused a connection without TLS, so that the next dial uses TLS. If the node refuses the TLS
-    /// connection too, the result becomes false again, because the refusals may have another cause.
+    /// True if `node` has refused a plaintext connection, so that the next attempt uses TLS. If the node refuses TLS
+    /// too, the flag is cleared, because the refusals may have another cause.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }
@@ -271,7 +273,8 @@ impl Links {
         self.routes.get(&peer)?.link.map(|link| self.version(link))
     }
 
-    /// Records that bytes have arrived on a link. `words` summarizes the complete messages among them, if any.
+    /// Records that bytes have arrived on the connection `link`. `words` summarizes the complete messages received, if
+    /// any.
     pub fn heard(&mut self, link: Ticket, words: Words, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(state) = self.open.get_mut(link) else { return };
         state.on_traffic(words.has_alive, self.attention.until(now));

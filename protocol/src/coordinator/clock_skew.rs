@@ -13,9 +13,8 @@ use crate::now::{Instant, Now};
 #[derive(Debug)]
 struct PeerClock {
     node: NodeId,
-    /// The offset of the peer's clock from this node's, in milliseconds; positive if the peer is ahead. It is the
-    /// largest offset measured in the current time window. `offset_millis_before` holds the same for the previous
-    /// window.
+    /// The largest offset of the peer's clock measured in the current time window, in milliseconds. It is positive if
+    /// the peer is ahead of this node. `offset_millis_before` is the same for the previous window.
     offset_millis: i64,
     offset_millis_before: i64,
     window_start: Instant,

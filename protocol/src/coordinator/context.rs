@@ -51,18 +51,18 @@ pub(crate) struct CoreState {
     pub(crate) hedging: Hedging,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
-    /// The loads from the store that writes are waiting for. Maps a key's token to the ID of the operation that is
-    /// loading the key. If two keys have the same token, their writes share a queue, which is harmless.
+    /// The keys that are being loaded from the store for waiting writes. Maps a key's token to the ID of its load
+    /// operation. If two keys have the same token, their writes share a queue, which is harmless.
     pub(crate) loading: BTreeMap<Token, Ticket>,
     pub(crate) repair: RepairState,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
-    /// Answers that this shard sends to itself when it is both the coordinator of a key listing and one of the
-    /// replicas. They are queued until the end of the current event.
+    /// This shard's answers to its own key listing requests, for when it is both coordinator and replica. They are
+    /// queued until the end of the current event.
     pub(crate) key_answers: Vec<(Ticket, KeyAnswer)>,
-    /// Replies to gets that key listings have started, queued until the end of the current event. A listing starts a
-    /// get for each key on which the replicas disagree. Each entry holds the listing's ID, the key's index in the
-    /// listing, and the reply.
+    /// Queued replies for key listings, delivered at the end of the current event. A listing runs a get for each key on
+    /// which the replicas disagree. Each entry holds the listing's ID, the key's index in the listing, and the get's
+    /// reply.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) watches: Watches,
     pub(crate) feeds: Feeds,
@@ -117,7 +117,7 @@ impl Context<'_> {
         true
     }
 
-    /// Sends `message` to a peer's shard, stamped with the current epoch.
+    /// Sends `message` to a peer's shard, tagged with the current topology epoch.
     pub(crate) fn send_back(&mut self, to: PeerShard, message: PeerMessage) {
         self.effects.push(Effect::Send { to, epoch: self.state.view.epoch, message });
     }
@@ -177,8 +177,8 @@ impl Context<'_> {
         }
     }
 
-    /// If the disk is slow, logs the next upper bound of the hybrid clock in advance, even if there are no writes. A
-    /// later write then need not wait for the bound to be synced.
+    /// If the disk is slow, logs the hybrid clock's next timestamp limit in advance, even if there are no writes. A
+    /// later write then need not wait for that limit to be synced before it gets a timestamp.
     pub(crate) fn renew_bound_on_slow_disk(&mut self) {
         let state = &self.state;
         if state.clock.wants_renewal() && !state.is_stopping && state.durability.check_append(false).is_ok() {
@@ -214,14 +214,14 @@ impl Context<'_> {
         }
     }
 
-    /// Replies to a request that was answered without starting an operation, and therefore has no timings to report.
+    /// Replies to a request immediately, with all its wait times recorded as zero.
     pub(crate) fn answer(&mut self, requester: Requester, reply: DataReply) {
         let now = self.now.instant;
         self.answer_after(now, Some(now), requester, reply);
     }
 
-    /// Replies to a request and counts its outcome. `begun` is when the request started, `own_at` when its wait for the
-    /// local disk ended.
+    /// Replies to a request and updates the reply statistics. `begun` is when the request started, and `own_at` is when
+    /// it stopped waiting for the local disk.
     #[inline]
     pub(crate) fn answer_after(
         &mut self,
@@ -295,7 +295,7 @@ impl CoreState {
         view.vnodes_without_quorum(answers).any(|vnode| shard_of(vnode, self.shards) == self.index)
     }
 
-    /// The reasons for which this shard refuses or delays requests.
+    /// Returns the health problems that currently make this shard refuse or delay requests.
     pub(crate) fn troubles(&self, now: Now) -> Troubles {
         let has_registers = || self.view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
         let troubles = [

@@ -14,7 +14,7 @@ use crate::wire::reply::Refusal;
 /// Something that is waiting for a log record to become durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Waiter {
-    /// An operation that can reply once the record is durable.
+    /// An operation that resumes once its log record is durable.
     Operation(Ticket),
     /// A new upper bound for the hybrid logical clock. The clock may advance up to it once the bound's log record is
     /// durable.
@@ -85,7 +85,7 @@ impl Durability {
         self.parked.pop_front().map(|(_, waiter)| waiter)
     }
 
-    /// Returns the waiter at index `others` of the queue, without removing it.
+    /// Peeks at the queue of waiters: returns the one that has `others` waiters ahead of it.
     #[inline]
     pub(crate) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
         self.parked.get(others).map(|(_, waiter)| *waiter)

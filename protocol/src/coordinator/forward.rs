@@ -47,8 +47,8 @@ pub(crate) fn start(
     let origin = match requester {
         Requester::Client(origin) if plan.is_possible(cx) => origin,
         Requester::Client(_) => return cx.refuse(requester, Refusal::NotEnoughReplicas),
-        // The peer forwarded the write without knowing that this replica is recovering. Refuse it, because a write is
-        // never forwarded twice.
+        // A peer forwarded this write, unaware that this replica is still repairing lost data. Refuse it, because a
+        // write is never forwarded twice.
         Requester::Peer { .. } if plan.is_recovering => return cx.refuse(requester, Refusal::Unreadable),
         Requester::Peer { .. } => return stand_in(requester, request, plan, operations, cx),
         Requester::KeyList { .. } | Requester::Watcher(_) => unreachable!("lists and watches forward no write"),
@@ -63,7 +63,7 @@ pub(crate) fn start(
     hand_on(ticket, Refusal::NotEnoughReplicas, operations, cx);
 }
 
-/// Forwards the write to the next node that can coordinate it. If there is none, the client gets the last `refusal`.
+/// Forwards the write to the next node that can coordinate it. If there is none, refuses the write with `refusal`.
 fn hand_on(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Forward(forward)) = operations.get_mut(ticket) else { return };
     match forward.next(ticket, cx) {
@@ -75,8 +75,8 @@ fn hand_on(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut
             stand_in(Requester::Client(origin), request, plan, operations, cx);
         }
         ForwardTarget::Nobody => {
-            // `Unreadable` describes a single replica. If the key has several replicas, report that too few are
-            // available instead.
+            // `Unreadable` describes the failure of one replica. If the key has several replicas, report
+            // `NotEnoughReplicas` instead.
             let is_one_of_many = refusal == Refusal::Unreadable && 1 < forward.plan.quorum.copies();
             let refusal = if is_one_of_many { Refusal::NotEnoughReplicas } else { refusal };
             cx.refuse(Requester::Client(forward.origin), refusal);
@@ -150,8 +150,8 @@ impl Forward {
         Progress::Settled
     }
 
-    /// Forwards the write to the next reachable node that can coordinate it. The result tells whether that is a peer or
-    /// this node itself, or whether no node is left.
+    /// Forwards the write to the next reachable node that can coordinate it. Returns where the write goes: to a peer,
+    /// to this node, or nowhere if no node is left.
     fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
         for place in 0..self.plan.nodes(&cx.state.view).len() {
             if self.tried.has(place) || !self.plan.may_coordinate(place, cx) {

@@ -60,8 +60,8 @@ pub(crate) struct Get {
     is_merging: bool,
     /// The merge of the full objects received so far.
     object: Option<EncodedObject>,
-    /// The full object that each replica has returned, with the replica's index in the preference list. It is collected
-    /// only after the replicas' answers have turned out to differ.
+    /// The full objects received, each with its replica's index in the preference list. Filled only once the replicas'
+    /// answers are known to differ.
     told: Vec<(usize, Option<EncodedObject>)>,
     /// The local replica's object, held back until its log record is durable.
     own: Option<EncodedObject>,
@@ -127,8 +127,8 @@ impl Get {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
         let is_in_time = self.begun == now || is_planted(Planted::ReadJoinsLate);
-        // A get may join only if its deadline is equal or slightly later. The shared answer then arrives before its
-        // deadline, and a shared timeout is at most `READ_DEADLINES_APART_MAX` early.
+        // The new get may join only if its deadline equals this get's or is slightly later. The shared answer then
+        // arrives in time for both. A timeout reaches the new get at most `READ_DEADLINES_APART_MAX` early.
         let deadlines = self.plan.deadline..=self.plan.deadline + READ_DEADLINES_APART_MAX;
         is_in_time && self.key == *key && is_alike && deadlines.contains(&plan.deadline)
     }
@@ -142,8 +142,8 @@ impl Get {
             LoadResult::Object { object, lsn } if cx.state.durability.is_durable(lsn) => {
                 self.on_object(usize::from(me), Some(object), cx);
             }
-            // The disk is failing, so count the local copy as failed. Its record may become durable later, but other
-            // replicas can answer immediately.
+            // The local copy is not durable yet and the disk is failing, so count this replica as failed. The copy may
+            // become durable later, but other replicas can answer immediately.
             LoadResult::Object { .. } if cx.state.durability.is_failing() => {
                 self.on_refusal(usize::from(me), Refusal::DiskFailed);
             }
@@ -257,7 +257,7 @@ impl Get {
         self.is_merging = true;
         cx.state.stats.read_mismatches += 1;
         self.plan.quorum.recount(self.whole);
-        // All full answers so far equal `self.object`.
+        // Until this mismatch all answers agreed, so every full object received so far equals `self.object`.
         let agreed = (0..self.plan.nodes(&cx.state.view).len()).filter(|place| self.whole.has(*place));
         self.told = agreed.map(|place| (place, self.object.clone())).collect();
         for place in self.plan.quorum.replicas().places() {
@@ -366,17 +366,17 @@ impl Get {
             Err(refusal) => return refused(refusal),
         };
         match object {
-            // A fallback cannot know that a key has no value, so only a strict quorum can report it as absent.
+            // Only a strict quorum may report a key as absent. A fallback node in a sloppy quorum cannot know whether
+            // the key has a value.
             object if !receipt.strict && object.as_ref().is_none_or(EncodedObject::is_deleted) => {
                 DataReply::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None }
             }
-            // Versions that different replicas accepted separately may exceed the limits of a reply once they are
-            // merged.
+            // The merged object may be too large for a reply, because each replica accepted its versions independently.
             Some(object) if object.check_limits().is_err() => {
                 DataReply::Refused { refusal: Refusal::TooManySiblings, retry_after: None }
             }
             Some(object) if !object.is_deleted() => DataReply::Found { receipt, token_low, object },
-            // Return no causal context for a register, because its context must come from a majority.
+            // For a register (a linearizable key), return no causal context. A valid one requires a majority read.
             _ if self.plan.policy == ConflictPolicy::Register => {
                 DataReply::NotFound { receipt, token_low, object: None }
             }

@@ -43,7 +43,7 @@ pub(crate) enum Operation {
     ServeFetch(ServeFetch),
     /// An operation that merges an object from a peer into the local store.
     Merge(Merge),
-    /// A load of a key from the store, for which writes to that key are waiting.
+    /// A read of a key's stored object, on behalf of the writes that are queued for that key.
     KeyLoad(KeyLoad),
     /// An anti-entropy pull, which fetches the objects that this replica lacks from another replica.
     Pull(Box<Pull>),
@@ -57,13 +57,13 @@ pub(crate) enum Operation {
     KeyList(Box<KeyList>),
     /// A scan of this shard's keys, requested by the coordinator of a key listing.
     KeyScan(Box<KeyScan>),
-    /// A client's request for a register, or a Paxos round that repair has started.
+    /// A Paxos operation on a register (a linearizable key), started by a client's request or by repair.
     Register(Box<Register>),
     /// A register change that was reported to the client, but that some replicas have not acknowledged yet.
     Outstanding(Box<Outstanding>),
     /// A Paxos request that this shard serves as an acceptor of a register.
     Voting(Voting),
-    /// A write-back, which copies the result of a watch's quorum read to a majority of the replicas.
+    /// A write-back: it stores the result of a quorum read of a watched key on a majority of the replicas.
     WriteBack(Box<WriteBack>),
     /// A load of a watched key from the store. Holds the ID of the client's long-poll request (`CHANGES`) that needs
     /// the key.
@@ -87,8 +87,8 @@ const NEVER: Instant = Instant(u64::MAX);
 /// The granularity of wake times. Rounding them up limits scans for due operations to a thousand a second.
 const WAKE_NANOS: u64 = 1_000_000;
 
-/// The bookkeeping for one operation that enforces the shard's limits on operations in progress: how many bytes the
-/// operation holds, and whether it has already replied.
+/// Per-operation accounting for the shard's in-flight limits: how many bytes the operation holds, and whether it has
+/// already replied.
 #[derive(Clone, Copy, Debug, Default)]
 struct Room {
     write_bytes: u32,
@@ -103,8 +103,8 @@ pub(crate) struct InFlight {
     earliest: Instant,
     write_bytes: usize,
     replied: usize,
-    /// Operations that have replied and were ended without waiting for their slow replicas. This happens when too many
-    /// other operations are already waiting for slow replicas.
+    /// Operations that were ended right after their reply, instead of waiting for the remaining replicas. This happens
+    /// when too many other operations are already waiting.
     cut_short: Vec<Operation>,
 }
 
@@ -133,8 +133,8 @@ impl Operation {
         }
     }
 
-    /// Ends the operation with `refusal` because of a problem on this shard. Only puts, merges, write-backs, fetches
-    /// from peers, Paxos votes and key scans can be refused. Other operations keep waiting.
+    /// Fails the operation with `refusal` because of a problem on this shard. This applies only to puts, merges,
+    /// write-backs, Paxos votes, key scans and reads served for peers. Other operations keep waiting.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         match self {
             Operation::Put(put) => put.refuse(refusal, cx),
@@ -259,8 +259,8 @@ impl InFlight {
         }
     }
 
-    /// Removes and returns an operation that has replied and was ended without waiting for its slow replicas. This
-    /// happens when too many other operations are already waiting for slow replicas.
+    /// Removes and returns one operation that was ended right after its reply, instead of waiting for the remaining
+    /// replicas. This happens when too many other operations are already waiting.
     #[inline]
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
@@ -271,8 +271,8 @@ impl InFlight {
         self.get_mut(ticket).map(|known| core::mem::replace(known, operation))
     }
 
-    /// Returns the operation ID `ticket` unchanged. The exception is a simulation with the planted bug
-    /// `StaleTicketAnswered`: there it returns the ID of whichever operation currently has the same index in the table.
+    /// Fault injection hook that normally returns the operation ID `ticket` unchanged. If the simulator injects the bug
+    /// `StaleTicketAnswered`, it returns the ID of whichever operation currently occupies the same slot.
     #[inline]
     fn named(&self, ticket: Ticket) -> Ticket {
         if is_planted(Planted::StaleTicketAnswered) {
@@ -305,8 +305,8 @@ impl InFlight {
         self.operations.get(ticket).is_some()
     }
 
-    /// Returns the tickets (IDs) of all operations that may hold a version of a key in memory. That is every operation
-    /// except repair pulls and repair scans.
+    /// Returns the IDs of all operations that may hold a version of a key in memory. That excludes only anti-entropy
+    /// repair sessions and their store scans.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         let tickets = (0..self.places()).filter_map(|index| self.ticket_at(index));
         tickets.filter(|ticket| {

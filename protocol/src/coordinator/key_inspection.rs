@@ -29,7 +29,7 @@ pub(crate) struct KeyInspection {
     /// Each replica's answer, in preference list order.
     holdings: Vec<Holding>,
     awaited: ReplicaSet,
-    /// The local replica's object, held back until its log record is durable.
+    /// The local replica's object. It is not reported until its log record is durable.
     own: Option<EncodedObject>,
 }
 

@@ -46,13 +46,13 @@ pub(crate) struct KeyList {
     /// The listing's progress on the token ring: all keys before this cursor have been collected in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
-    /// The number of virtual nodes that the listing covers in its next round of requests. The number grows with each
-    /// round. It grows faster while few keys are found, because most virtual nodes may be empty.
+    /// The number of virtual nodes to list in the next round of requests. It grows with each round, and faster if few
+    /// keys are found, because most virtual nodes may be empty.
     span: usize,
     round: Round,
     /// Nodes that have not answered in time, or cannot list keys.
     silent: Vec<NodeId>,
-    /// The replicas that have refused to list a virtual node, each with that virtual node.
+    /// The refusals so far: each entry is a replica and the virtual node whose keys it refused to list.
     refusing: Vec<(NodeId, VNode)>,
     /// The reason for the most recent refusal by a replica.
     refusal: Refusal,
@@ -69,14 +69,14 @@ struct Round {
     /// its replicas that are asked.
     vnodes: Vec<(VNode, u8)>,
     asked: Vec<Asked>,
-    /// The position on the token ring at which this round of the key listing ends. The round's keys before it are in
-    /// `found`.
+    /// The position on the token ring at which this round of the key listing ends. `found` holds the keys that the
+    /// round has collected before this position.
     end: KeyCursor,
-    /// True if this round of the key listing stopped early, so that its virtual nodes may have more keys.
+    /// True if this round of the key listing stopped before the end of its virtual nodes, so they may hold more keys.
     is_cut: bool,
     found: Vec<Found>,
-    /// The number of gets that this round of the key listing is still waiting for. Each get checks one key on which the
-    /// replicas disagree.
+    /// The number of outstanding gets in this round of the key listing. Each get checks whether a key exists, because
+    /// the replicas disagree about it.
     doubts: usize,
 }
 
@@ -148,7 +148,7 @@ fn take(ticket: Ticket, operations: &mut InFlight) -> Option<Box<KeyList>> {
     }
 }
 
-/// Handles the answer of a replica.
+/// Handles a replica's answer to a key listing request.
 pub(crate) fn on_answer(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -201,7 +201,8 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles the answer to a get of a key on which the replicas differ.
+/// Handles the reply to a get that checks whether a listed key exists. Such a get runs when the replicas disagree about
+/// the key.
 fn decide(ticket: Ticket, place: u32, reply: &DataReply, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
     let Some(found) = list.round.found.get_mut(place as usize) else { return };
@@ -240,7 +241,8 @@ fn conclude(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.answer_after(list.begun, None, list.requester, reply);
 }
 
-/// Handles a timeout: repeats the round without the replicas that have not answered, or gives up at the deadline.
+/// Handles a timeout of a key listing. Repeats the current requests without the replicas that have not answered, or
+/// fails the listing if its deadline has passed.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
     if list.deadline <= cx.now.instant {

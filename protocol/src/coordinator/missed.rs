@@ -1,9 +1,9 @@
 //! Repairs replicas that have missed a write.
 //!
-//! A replica may never receive a write, or may refuse it (because it is in another epoch, does not vote, or has no
-//! space). Only the coordinator knows this. So a write operation continues after its reply, until every replica has
-//! answered or the deadline passes. Then each replica that lacks the write is sent the name of a node that has it, and
-//! fetches it from there.
+//! A replica may never receive a write. It may also refuse the write, because it is in another topology epoch, abstains
+//! from Paxos votes, or has no space. Only the coordinator knows this. So a write operation continues after its reply,
+//! until every replica has answered or the deadline passes. Then each replica that lacks the write is told from which
+//! node to fetch it.
 
 use super::context::Context;
 use super::in_flight::{InFlight, Operation, Progress};
@@ -13,7 +13,8 @@ use crate::planted::{Planted, is_planted};
 use crate::repair::read_repair::Finding;
 use crate::ring::ObjectKey;
 
-/// A register change that was reported to the client before all replicas had acknowledged it.
+/// Tracks a write to a register (a linearizable key) after the client has its reply, while some replicas have not
+/// acknowledged it yet.
 #[derive(Debug)]
 pub(crate) struct Outstanding {
     key: ObjectKey,
@@ -90,7 +91,7 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
 }
 
 /// Ends all writes that have already replied and are only waiting for slow replicas. Called before a topology change,
-/// after which the wait is pointless: replicas in the new epoch refuse writes of the old one, and late acknowledgements
+/// which makes waiting pointless. Replicas in the new epoch refuse writes from the old one, and late acknowledgements
 /// do not count.
 pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
@@ -101,9 +102,8 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Starts repair for the writes that ended right after their reply, without waiting for their slow replicas. A write
-/// ends that early if too many other writes are already waiting. Each replica that has not acknowledged such a write is
-/// told to fetch it.
+/// Starts repair for the writes that were ended right after their reply, because too many others were already waiting
+/// for slow replicas. Each replica that has not acknowledged such a write is told to fetch it.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {

@@ -47,8 +47,8 @@ use plan::{Access, Plan};
 pub(crate) enum Requester {
     /// A client of this node.
     Client(Origin),
-    /// A client of this node that reads a key it is watching. Such a get must read this node's copy, and may return
-    /// only a state that a majority of the replicas holds.
+    /// A client of this node that reads a key on which it has a watch. The get must include this node's copy. It may
+    /// return only a state that is stored on a majority of the replicas.
     Watcher(Origin),
     /// A peer that forwards a request of its client.
     Peer { peer: PeerShard, ticket: Ticket },
@@ -74,8 +74,8 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
         DataRequest::Delete { .. } => stats.deletes += 1,
     }
     if !cx.state.view.access.allows(principal, action_of(&request)) {
-        // Report denied access as `UnknownKeyspace`. Clients of all versions know this refusal, and its message names
-        // both possible causes.
+        // Report a permission error as `UnknownKeyspace`, which clients of all versions understand. Its message
+        // mentions both causes: a missing keyspace and a missing permission.
         return cx.refuse(Requester::Client(origin), Refusal::UnknownKeyspace);
     }
     if !matches!(request, DataRequest::ListKeys { .. }) {
@@ -129,7 +129,7 @@ pub(crate) fn forwarded_request(
     let requester = Requester::Peer { peer: question.peer, ticket: question.ticket };
     match request {
         _ if question.is_outdated(cx) => cx.refuse(requester, Refusal::EpochTooOld),
-        // Every node coordinates gets and all register requests itself, so peers never forward them.
+        // Peers never forward these requests. The node that receives one from a client always coordinates it itself.
         DataRequest::Get { .. }
         | DataRequest::WatchGet { .. }
         | DataRequest::Change { .. }
@@ -137,7 +137,7 @@ pub(crate) fn forwarded_request(
         | DataRequest::ListKeys { .. } => {
             cx.refuse(requester, Refusal::BadRequest);
         }
-        // A forwarded write must carry a deadline, because its time in transit is unknown.
+        // Refuse a forwarded write that has no deadline, because it may have been in transit for any length of time.
         DataRequest::Put { options, .. } | DataRequest::Delete { options, .. }
             if options.deadline == Deadline::UNSAID =>
         {
@@ -209,7 +209,7 @@ fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Co
         DataRequest::Put { value, .. } => (Access::Write, value.len()),
         // The wire decoder has already checked the value sizes in a `Change` request.
         DataRequest::Change { .. } => (Access::Write, 0),
-        // The length of the new value cannot be checked until the edit is applied.
+        // An edit is a read-modify-write function, so the size of its new value can only be checked when it runs.
         DataRequest::Edit { .. } => (Access::Write, 0),
         DataRequest::Delete { .. } => (Access::Write, 0),
     };

@@ -1,19 +1,20 @@
-//! The fast read path: decides which gets, and which fetches from peers, this shard answers immediately from memory.
+//! The fast read path: decides which reads this shard answers immediately from memory. It covers gets from clients and
+//! fetches from peers.
 //!
-//! An ordinary get (`get`) becomes an operation, with a plan, a ticket, events and effects. A get that needs one copy
-//! and finds it in memory waits for nothing, so the driver skips all that:
+//! An ordinary get (`get`) becomes an operation, with a plan, an ID, events and effects. A get that needs one copy and
+//! finds it in memory waits for nothing, so the driver (the caller of this crate) skips all that:
 //!
-//! - `plan_own_read` checks the request, and computes its receipt without a `Plan`. For a fetch, `may_answer_fetch`
-//!   checks the epoch and the copy.
+//! - `plan_own_read` checks the request, and computes the reply's quorum details (its receipt) without a `Plan`. For a
+//!   fetch, `may_answer_fetch` checks the epoch and that the local copy is complete.
 //! - The driver looks the key up in memory. It rejects a result that may be wrong because data were lost.
 //! - `is_served_as_stored` checks the object, if there is one.
 //! - The driver replies, and calls `count_own_read` for a get or `on_clock` for a fetch.
 //!
 //! If a check fails, the request takes the ordinary path. The fast path itself refuses nothing.
 //!
-//! Returning any object found in memory would be wrong. The memtable receives a write before the log is synced, so a
-//! crash could undo a value that a client has read. A wounded replica (one that has lost data) could report a lost key
-//! as absent. While keys move, even R = 1 needs an answer in both rings.
+//! Without these checks, answers from memory could be wrong. The memtable receives a write before the log is synced, so
+//! a crash could undo a value that a client has read. A wounded replica (one that has lost data) could report a lost
+//! key as absent. During a ring change, even R = 1 needs an answer in both the current and the next ring.
 //!
 //! Invariants:
 //!
@@ -46,8 +47,8 @@ use crate::wire::request::RequestOptions;
 use core::time::Duration;
 
 impl ShardCore {
-    /// Checks whether a get can be answered from the local copy alone. If so, returns the quorum details to put in the
-    /// reply. This avoids building a `Plan`, most of which such a get would not use.
+    /// Checks whether a get can be answered from the local copy alone, and if so returns the quorum details for the
+    /// reply. This fast path avoids the cost of building a full `Plan`.
     #[inline]
     pub fn plan_own_read(
         &self,
@@ -89,8 +90,8 @@ impl ShardCore {
         Some(receipt)
     }
 
-    /// Computes the receipt (the quorum details of the reply) that the get would have on the ordinary path. Debug
-    /// builds use it to check the fast path. Returns `None` if the local copy alone does not answer the get.
+    /// Computes the quorum details that the get's reply would have without the fast path. Debug builds compare them
+    /// with the fast path's result. Returns `None` if the local copy alone cannot answer the get.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
         let mut plan = Plan::new(key, Access::Read, options, now.instant, self.state(), now).ok()?;
         if plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy {
@@ -100,15 +101,16 @@ impl ShardCore {
         plan.quorum.is_reached().then(|| plan.receipt())
     }
 
-    /// True if `object` can be returned to a client unchanged: it is durable, within the limits, and has only values
-    /// that never expire.
+    /// True if `object` can be returned to a client unchanged. It must be durable and within the size limits, and
+    /// contain no tombstones or expiring values.
     #[inline]
     pub fn is_served_as_stored(&self, object: &EncodedObject, lsn: Lsn) -> bool {
         let is_durable = self.state().durability.is_durable(lsn) || is_planted(Planted::CopyServedBeforeDurable);
         is_durable && object.has_only_lasting_values() && object.check_limits().is_ok()
     }
 
-    /// True if a peer's fetch may be answered from the local copy. Applies the same rules as [`crate::replica`].
+    /// True if a peer's read request may be answered from the local copy on the fast path. Applies the same rules as
+    /// the ordinary path in [`crate::replica`].
     #[inline]
     pub fn may_answer_fetch(&self, epoch: u64, key: KeyRef<'_>) -> bool {
         let state = self.state();

@@ -43,7 +43,8 @@ pub(crate) struct Plan {
     pub(crate) coordinator: NodeId,
 }
 
-/// The kind of request. Selects the keyspace's default consistency level if the request names none.
+/// Whether a request reads or writes. This selects the keyspace's default consistency level if the request specifies
+/// none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
     Read,
@@ -139,8 +140,8 @@ impl Plan {
         self.quorum.replicas().has(place)
     }
 
-    /// True if the node at index `place` of the preference list can coordinate a write. False for a node that is just
-    /// becoming a replica in a ring change.
+    /// True if the node at index `place` of the preference list may coordinate a write. A node that is still becoming a
+    /// replica in a ring change may not. A fallback node may only in a sloppy quorum.
     pub(crate) fn may_coordinate(&self, place: usize, cx: &Context<'_>) -> bool {
         if self.is_replica(place) { cx.state.view.placement(self.group).ring.has(place) } else { self.is_sloppy }
     }
@@ -176,13 +177,12 @@ impl Plan {
         nodes.iter().enumerate().filter(may_be).map(|(place, _)| place)
     }
 
-    /// True if this node coordinates the request as a replica. False if it is a fallback node that stands in for an
-    /// unavailable replica.
+    /// True unless this node coordinates the request as a fallback node, which stands in for an unavailable replica.
     pub(crate) fn is_by_replica(&self) -> bool {
         self.me.is_none_or(|me| self.is_replica(me.into()))
     }
 
-    /// The part of the reply that describes the quorum.
+    /// Returns the quorum details for the reply, such as how many replicas were required and how many answered.
     pub(crate) fn receipt(&self) -> Receipt {
         let is_strict = self.quorum.is_strict() && self.is_by_replica();
         Receipt {
@@ -196,8 +196,8 @@ impl Plan {
     }
 }
 
-/// The expiry time of a value written `now` with the time to live `lifetime`; `None` if it never expires. Based on the
-/// wall clock, because the hybrid clock may be far ahead of it after a start.
+/// Returns the expiry time of a value that is written `now` with the TTL `lifetime`, or `None` if it never expires.
+/// Uses the wall clock, because the hybrid clock may be far ahead after a restart.
 pub(crate) fn expiry(lifetime: Option<Duration>, now: Now) -> Option<Hlc> {
     let shortened = if is_planted(Planted::ExpiresEarly) { 2 } else { 1 };
     now.wall.expiry_after(lifetime? / shortened)

@@ -115,7 +115,8 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
 }
 
 impl Put {
-    /// The bytes of the request or of its object that this write holds in memory.
+    /// Returns the bytes that this write holds in memory: the request's payload before the log append, and the new
+    /// object afterwards.
     pub(super) fn bytes(&self) -> usize {
         match &self.stage {
             PutStage::Waiting { context, value, .. } => context.len() + value.as_ref().map_or(0, Bytes::len),
@@ -128,7 +129,8 @@ impl Put {
         matches!(self.stage, PutStage::Waiting { .. })
     }
 
-    /// Converts the write back into its requester and request, for a restart. `None` once the write is appended.
+    /// Turns this operation into its original requester and request, so that it can be restarted. Returns `None` if the
+    /// write is already in the log.
     pub(super) fn into_request(self) -> Option<(Vec<Requester>, DataRequest)> {
         let Put { requester, plan: Plan { options, .. }, key, stage } = self;
         let PutStage::Waiting { context, value, .. } = stage else { return None };
@@ -139,7 +141,8 @@ impl Put {
         Some((vec![requester], request))
     }
 
-    /// The key to write, and whether the stored object must be loaded first. `None` once the write is appended.
+    /// Returns the key to write, and whether its stored object must be loaded first. Returns `None` if the write is
+    /// already in the log.
     pub(crate) fn wants(&self) -> Option<(&ObjectKey, bool)> {
         let PutStage::Waiting { seen, .. } = &self.stage else { return None };
         Some((&self.key, self.needs_load(seen)))
@@ -187,12 +190,12 @@ impl Put {
         if cx.await_durable(lsn, ticket) {
             return self.durable(ticket, cx);
         }
-        // If this node holds no copy, the outcome may already be decided without waiting for the local disk.
+        // Check the outcome without waiting for the local disk. It may already be decided if this node holds no copy.
         self.conclude(ticket, cx)
     }
 
-    /// Sends the write to fallback nodes until enough nodes have been asked to reach the write quorum. Even if enough
-    /// have been asked already, the write goes to `more` further fallback nodes, as far as they are available.
+    /// Sends the write to fallback nodes until the write quorum can be reached. It is sent to at least `more` fallback
+    /// nodes in any case, if that many are available.
     fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
         let PutStage::Storing { object, .. } = &self.stage else { return };
         while !self.plan.quorum.can_still_be_reached() || 0 < more {
@@ -265,7 +268,8 @@ impl Put {
         (progress, self.plan.deadline)
     }
 
-    /// Ends an appended write. A requester that has no reply yet gets the outcome "unknown".
+    /// Stops waiting for replicas to acknowledge a write that is already in the log. If the requester has no reply yet,
+    /// it gets the outcome "unknown".
     pub(super) fn give_up(&mut self, cx: &mut Context<'_>) -> Progress {
         if let PutStage::Storing { begun, own_at, .. } = self.stage {
             cx.answer_after(begun, own_at, self.requester, DataReply::Unknown { receipt: self.plan.receipt() });
@@ -296,7 +300,7 @@ impl Put {
             if let PutStage::Storing { object, begun, own_at, .. } =
                 core::mem::replace(&mut self.stage, PutStage::Replied)
             {
-                // Prefetch the object, because the reply's causal context is read from it.
+                // Prefetch the object into the CPU cache, because the reply's causal context is read from it.
                 rondo_prefetch::head_for_read(object.bytes());
                 let stored = DataReply::Stored { receipt, token_low, object };
                 let reply = if is_reached { stored } else { DataReply::Unknown { receipt } };

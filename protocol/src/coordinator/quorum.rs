@@ -19,7 +19,8 @@ pub struct Quorum {
     failed: ReplicaSet,
 }
 
-/// The quorum requirement in one ring: its replicas, and how many of them must answer.
+/// The quorum requirement for a key in one ring layout: its replicas, and how many of them must answer. A ring change
+/// has two layouts, the current and the next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Side {
     pub replicas: ReplicaSet,
@@ -44,7 +45,8 @@ impl Quorum {
         Quorum { ring, next, fallbacks: nobody, answered: nobody, failed: nobody }
     }
 
-    /// Adds the node at index `place` of the preference list as a fallback whose answer counts.
+    /// Adds a fallback node (a stand-in for a replica) to the quorum, so that its answer counts. `place` is its index
+    /// in the preference list.
     pub fn add_fallback(&mut self, place: usize) {
         assert!(!self.replicas().has(place), "place {place} is a replica's");
         self.fallbacks.set(place);
@@ -69,7 +71,7 @@ impl Quorum {
         self.suffice(self.answered)
     }
 
-    /// Is the quorum reached without fallbacks?
+    /// True if the replicas' answers alone reach the quorum, without counting fallback nodes.
     pub fn is_strict(&self) -> bool {
         [self.ring, self.next].iter().all(|side| side.required <= self.answered.and(side.replicas).count())
     }
@@ -97,8 +99,9 @@ impl Quorum {
         self.lacking(answers) == 0
     }
 
-    /// Returns the replicas of each ring in which `answers` falls short of a quorum, including replicas that have
-    /// already answered. There are two rings during a ring change, the current and the next; otherwise there is one.
+    /// Returns the replicas from which more answers could help, given the nodes in `answers`. These are all replicas of
+    /// each ring that still lacks its quorum, including those already in `answers`. During a ring change there are two
+    /// rings, the current and the next.
     pub fn wanted(&self, answers: ReplicaSet) -> ReplicaSet {
         let wanted = |side: Side| if self.lacks(side, answers) == 0 { ReplicaSet::NONE } else { side.replicas };
         wanted(self.ring).or(wanted(self.next))
@@ -146,7 +149,8 @@ impl Quorum {
         silent
     }
 
-    /// The number of answers from fallbacks and from replicas of the current ring.
+    /// The number of answers so far. It includes fallback nodes, but not nodes that become replicas only after a ring
+    /// change.
     #[inline]
     pub fn answered(&self) -> u8 {
         self.answered.and(self.ring.replicas.or(self.fallbacks)).count()
@@ -162,7 +166,7 @@ impl Quorum {
         self.ring.replicas.count()
     }
 
-    /// Can a single answer be enough?
+    /// True if one answer is enough for the quorum, and no ring change affects it.
     pub fn is_of_one(&self) -> bool {
         self.ring.required == 1 && self.ring == self.next
     }
@@ -176,7 +180,8 @@ impl Quorum {
         self.fallbacks
     }
 
-    /// A copy of this quorum with no answers, failures or fallbacks, for another request to the same replicas.
+    /// Returns a quorum with the same replicas and requirements, for a new request. It has no answers, failures or
+    /// fallback nodes yet.
     pub fn anew(&self) -> Quorum {
         Quorum::joint(self.ring, self.next)
     }

@@ -73,8 +73,8 @@ pub(crate) use rounds::{link_down, on_answer};
 
 #[derive(Debug)]
 pub(crate) struct Register {
-    /// The batch of requests that this operation serves, all for the same register. A get is part of a larger batch
-    /// only if it had to wait in the register's queue.
+    /// The batch of requests that this operation serves, all for the same register. A get is batched with other
+    /// requests only if it had to wait in the register's queue.
     requests: Vec<RegisterRequest>,
     key: ObjectKey,
     /// The replicas, quorum and deadline of the current Paxos attempt. Each request also has its own deadline.
@@ -83,8 +83,8 @@ pub(crate) struct Register {
     /// True if this operation may run Paxos attempts for its key. Only one operation per key on this shard may do so;
     /// the others wait in a queue.
     has_turn: bool,
-    /// The ballot of the first Paxos attempt that sent this operation's changes to the replicas. Once this field is
-    /// set, the changes may take effect even if the attempt fails.
+    /// The ballot under which this operation first proposed its writes to the replicas. Once it is set, the writes may
+    /// take effect even if the Paxos attempt fails.
     first_sent: Option<Ballot>,
     /// The outcomes of clients' earlier changes that no longer fit in the register's record. The coordinator keeps them
     /// to recognize retries.
@@ -110,8 +110,9 @@ enum RegisterStage {
     /// No Paxos round is running. The operation is waiting in its key's queue, backing off after a conflict, or waiting
     /// until a higher upper bound of the hybrid clock is on disk.
     Waiting,
-    /// The operation is reading from the replicas. `newest` is the highest accepted ballot so far, and `holders` are
-    /// the replicas that have it. If `is_first` is true, only as many replicas are asked as the quorum needs.
+    /// The operation is reading from the replicas. `newest` is the highest accepted ballot seen so far, and `holders`
+    /// are the replicas that reported it. `is_first` marks the first round, which asks only as many replicas as the
+    /// quorum needs.
     Reading {
         is_first: bool,
         newest: Ballot,
@@ -143,7 +144,7 @@ pub(crate) fn start(
     let (key, purpose) = match request {
         DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => (key, Purpose::Get(requester)),
         DataRequest::Change { key, change, .. } => match Version::of_context(&change.context, key.token()) {
-            // The client has seen an epoch that this node does not know yet.
+            // The client has seen a topology epoch that this node does not know yet, so this node's view is outdated.
             Ok(version) if plan.epoch < version.seen.epoch.max(change.since) => {
                 return cx.refuse(requester, Refusal::EpochTooOld);
             }
@@ -164,8 +165,8 @@ pub(crate) fn start(
     begin(purpose, key, plan, operations, cx);
 }
 
-/// Runs a Paxos round that leaves the value of `key` unchanged, so that the replicas agree on it. `pull` is the ID of
-/// the repair operation that waits for the outcome, if any.
+/// Runs a no-op Paxos round on `key`, so that the replicas agree on its value. `pull` is the ID of the repair operation
+/// that waits for the outcome, if any.
 pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
     let plan = Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.state, cx.now);
     match plan.and_then(|plan| if operations.has_room() { Ok(plan) } else { Err(Refusal::Busy) }) {
@@ -178,8 +179,8 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     let now = cx.now.instant;
     let is_get = matches!(purpose, Purpose::Get(_));
     let attempt_end = plan.deadline.min(now + attempt_time(&plan));
-    // A change gets the time of one attempt, because its client retries it, at another node if necessary. An edit keeps
-    // its full deadline, because its requester never retries it.
+    // A `Change` times out after the time limit of one Paxos attempt, because its client retries it, at another node if
+    // necessary. An `Edit` keeps its full deadline, because its requester never retries it.
     let deadline = if matches!(purpose, Purpose::Edit(..)) { plan.deadline } else { attempt_end };
     plan.deadline = attempt_end;
     let register = Box::new(Register {
@@ -204,9 +205,9 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     enter(ticket, operations, cx);
 }
 
-/// Returns the time limit of one Paxos attempt. The limit is normally short, so that no attempt can rely for long on a
-/// promise that a replica has lost. If the coordinator is the only replica, there is no such risk, and the limit is
-/// longer to allow for a slow disk.
+/// Returns the time limit of one Paxos attempt. It is normally short, because a replica can lose its promises, and an
+/// attempt must not rely on a lost promise for long. If the coordinator is the only replica, there is no such risk, and
+/// a longer limit allows for a slow disk.
 fn attempt_time(plan: &Plan) -> Duration {
     let is_alone = plan.me.is_some() && plan.quorum.replicas().count() == 1;
     if is_alone { REQUEST_TIMEOUT_MAX } else { REGISTER_TRY_MAX }
@@ -223,9 +224,9 @@ fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     operations.wake_at(ticket, wake);
 }
 
-/// Handles the timer of a register operation. First, the requests that are past their deadline fail. Then the operation
-/// starts a new Paxos attempt if it was backing off, was waiting for a timestamp, or its attempt has timed out. A slow
-/// read asks further replicas instead.
+/// Handles the timer of a register operation. First fails the requests that are past their deadline. Then starts a new
+/// Paxos attempt if the last one has timed out, or if the operation was waiting for a backoff or a timestamp. A slow
+/// read is sent to more replicas instead.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let now = cx.now.instant;
@@ -261,8 +262,8 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     if let Err(refusal) = replan(register, cx) {
         return give_up(ticket, refusal, operations, cx);
     }
-    // Restart a read under a new ticket (operation ID). If it was waiting in the key's queue, the queue skips the old
-    // ticket.
+    // Restart a read under a new operation ID. If the read was waiting in the key's queue, its old ID stays there and
+    // is skipped.
     if register.requests.iter().any(RegisterRequest::is_get)
         && let Some(register) = take(ticket, operations)
     {
@@ -282,7 +283,8 @@ fn replan(register: &mut Register, cx: &mut Context<'_>) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// True if more than half of the current ring's replicas have answered, whatever number `quorum` requires.
+/// True if more than half of the current ring's replicas have answered. The number of answers that `quorum` itself
+/// requires is ignored.
 fn has_majority(quorum: &Quorum) -> bool {
     quorum.copies() / 2 < quorum.answered()
 }

@@ -26,24 +26,25 @@ pub(crate) struct ShardClock {
     /// True if this shard writes under a temporary actor ID (writer identity), instead of the one that the node has
     /// saved on disk.
     is_renamed: bool,
-    /// True if this shard has delivered and deleted hints since it took its current actor ID (writer identity). The
-    /// shard may then have forgotten writes that it made under this ID, because only those hints held them.
+    /// True if this shard has delivered and deleted hints since it took its current actor ID (writer identity). Those
+    /// hints may have been its only copies of writes that it made under this ID.
     has_handed_over: bool,
     clock: HybridClock,
     /// The highest upper bound of the hybrid clock that has been appended to the log, whether or not it is durable yet.
     bound_appended: Hlc,
-    /// An upper bound of the clock that is not durable yet, and when it was appended to the log. Used to measure how
-    /// long the disk takes to sync.
+    /// A sample for measuring the disk's sync delay. Holds a timestamp limit of the clock that is logged but not
+    /// durable yet, and the time of the append.
     timed: Option<(Hlc, Instant)>,
     /// The latest measured sync delay: the time from appending an upper bound of the clock to the log until it was
     /// durable.
     lag: Duration,
-    /// The time at which the disk became slow, or `None` if it is not slow. The disk counts as slow as long as each
-    /// logged upper bound of the clock takes at least [`DISK_SLOW_LAG`] to become durable.
+    /// When the disk became slow, or `None` if it is not slow. It counts as slow while every log record of the clock's
+    /// timestamp limit takes at least [`DISK_SLOW_LAG`] to become durable.
     slow_since: Option<Instant>,
     /// The writes that cannot get a timestamp until a higher upper bound of the clock is durable.
     waiting: Vec<Ticket>,
-    /// The number of dots issued. Used only by the simulator's planted bug that reuses dots after a restart.
+    /// The number of write IDs (dots) issued. Used only when the simulator injects the bug that reuses write IDs after
+    /// a restart.
     given: u64,
 }
 
@@ -71,30 +72,30 @@ impl ShardClock {
     /// Switches to a new actor ID (writer identity), because this shard may have lost versions that it wrote under the
     /// old one. Under the old ID, its later writes would wrongly appear to supersede the lost versions.
     ///
-    /// The new ID's incarnation number is taken from the low bits of the wall clock, with bit 31 set, and is never
-    /// persisted. It cannot collide with a persisted incarnation, because those count seconds and never have bit 31
-    /// set.
+    /// The new ID's incarnation number is the low bits of the wall clock with bit 31 set. It is never persisted. It
+    /// cannot collide with a persisted incarnation number, because those count seconds and never have bit 31 set.
     pub(crate) fn renew_actor(&mut self, now: Now) {
         self.actor.incarnation = Incarnation(1 << 31 | now.wall.0 as u32);
         (self.is_renamed, self.has_handed_over) = (true, false);
     }
 
-    /// Records that this shard has delivered a hint to the key's replicas and deleted it. The shard then stores nothing
-    /// for that key, so it has forgotten any writes of its own to the key.
+    /// Records that this shard has delivered a hint to a key's replicas and deleted its own copy. The shard then has no
+    /// trace of any writes that it coordinated for that key.
     pub(crate) fn hand_over(&mut self) {
         self.has_handed_over = !is_planted(Planted::FallbackForgetsItsDots);
     }
 
     /// Prepares this shard to coordinate a write as a fallback node. If the shard has delivered and deleted hints, it
-    /// switches to a new actor ID (writer identity). Under the old ID, the new write would wrongly appear to supersede
-    /// the versions that the shard wrote into those hints.
+    /// has forgotten the versions that it wrote there. It then switches to a new actor ID (writer identity), so that
+    /// the new write does not wrongly supersede them.
     pub(crate) fn stand_in(&mut self, now: Now) {
         if self.has_handed_over {
             self.renew_actor(now);
         }
     }
 
-    /// True if the node may keep its actor id after a restart.
+    /// True if the node may reuse its actor ID (writer identity) after a restart. False once this shard has switched to
+    /// a temporary ID, or has delivered and deleted hints.
     pub(crate) fn may_keep_actor(&self) -> bool {
         !self.is_renamed && !self.has_handed_over
     }
@@ -108,9 +109,9 @@ impl ShardClock {
         Ok(Dot { hlc: self.clock.tick(now)?, actor: self.actor })
     }
 
-    /// Reserves `dot` as a Paxos ballot, so that this clock never issues it. `dot` must directly follow a dot that this
-    /// clock has issued. Returns false if the reservation fails, for example because `dot` is above the clock's upper
-    /// bound on disk and so could be issued again after a restart.
+    /// Reserves the timestamp in `dot` for a Paxos ballot, so that this clock never issues it. It must directly follow
+    /// a timestamp that this clock has issued. Returns false if it cannot be reserved. For example, a timestamp above
+    /// the clock's persisted limit could be issued again after a restart.
     pub(crate) fn take_next(&mut self, now: Now, dot: Dot) -> bool {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }
@@ -136,14 +137,14 @@ impl ShardClock {
         self.clock.pass(seen);
     }
 
-    /// Returns a higher upper bound for the clock if one is needed. The caller must append it to the log. After that,
-    /// the log holds a bound that is later than every timestamp that the clock has issued or observed.
+    /// Returns a new, higher limit for the clock's timestamps if one is needed. The caller must append it to the log.
+    /// The logged limit then exceeds every timestamp that the clock has issued or observed.
     pub(crate) fn take_bound_to_append(&mut self, now: Now) -> Option<Hlc> {
         let wanted = self.clock.bound_wanted(now).unwrap_or_default();
         let reached = self.clock.last().max(now.wall);
         let is_short = self.bound_appended <= reached;
-        // If no clock bound is being written, append any higher one, because a put may be waiting for it. If one is
-        // being written, append only a much higher one.
+        // If the last logged timestamp limit is already durable, log any higher one, because a put may be waiting for
+        // it. If it is still being synced, log only a much higher one.
         let is_on_its_way = self.clock.bound() < self.bound_appended;
         let step_millis = if is_on_its_way { HLC_BOUND_AHEAD.as_millis() as u64 / 2 } else { 0 };
         let is_news = self.bound_appended < wanted && self.bound_appended.millis() + step_millis <= wanted.millis();
@@ -165,8 +166,8 @@ impl ShardClock {
         self.clock.set_lead(lead);
     }
 
-    /// True if the next upper bound of the clock should be logged right away. On a slow disk that is the case as soon
-    /// as the previous bound is durable.
+    /// True if the clock's next timestamp limit should be logged right away. That is the case on a slow disk, as soon
+    /// as the previous limit is durable.
     pub(crate) fn wants_renewal(&self) -> bool {
         self.is_lagging() && self.timed.is_none()
     }

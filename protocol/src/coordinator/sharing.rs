@@ -1,12 +1,13 @@
-//! Lets gets of one key share one answer if they begin in the same pass of the shard's event loop.
+//! Coalesces gets of the same key that begin in the same iteration of the shard's event loop, so that they share one
+//! answer.
 //!
-//! A get must see each write that was acknowledged before it began. A get that is already in progress may have read
-//! older data, so later gets cannot join it. Within one pass joining is safe:
-//! - Requests to other replicas are sent at the end of the pass, so their answers are newer than all gets of the pass.
-//! - The local lookup may have happened earlier in the pass. A write appended before it is in its result. A write
-//!   appended after it is not durable before the pass ends, so it is not acknowledged yet.
+//! A get must see each write that was acknowledged before it began. A get from an earlier iteration may have read older
+//! data, so later gets cannot join it. Within one iteration, joining is safe:
+//! - Requests to other replicas are sent at the end of the iteration, so their answers are newer than all its gets.
+//! - The local lookup may have happened earlier in the iteration. It sees every write appended before it. A write
+//!   appended after it cannot become durable within the iteration, so it is not acknowledged yet.
 //!
-//! Clients pipeline their requests, so gets of a hot key often arrive in the same pass.
+//! Clients pipeline their requests, so gets of a hot key often arrive in the same iteration.
 
 use super::get::Get;
 use super::in_flight::{InFlight, Operation};
@@ -31,7 +32,7 @@ impl Default for Sharing {
 }
 
 impl Sharing {
-    /// A get in progress whose answer is also valid for a get of `key` that begins `now`.
+    /// Finds a running get whose answer a new get of `key`, starting `now`, can share.
     pub(super) fn find<'a>(
         &self,
         key: &ObjectKey,

@@ -59,9 +59,9 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles a change of the disk's state. Operations whose records are already in the log keep waiting. If the disk has
-/// become full or is failing, the writes that are waiting for a timestamp are retried. These writes have logged nothing
-/// yet, so they are refused if the disk does not accept them.
+/// Handles a change of the disk's state. Operations whose records are already in the log keep waiting. If the disk is
+/// full or failing, writes that are still waiting for a timestamp are retried. They have logged nothing yet, so the
+/// retry can safely refuse them if the disk does not accept them.
 pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.durability.change_disk(state);
     cx.renew_bound_on_slow_disk();
@@ -108,7 +108,8 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         match operations.get_mut(ticket) {
-            // This loop has already restarted the operation, which moved it to a later slot.
+            // Skip operations that are already planned for the new epoch. A restart earlier in this loop can move an
+            // operation to a later slot, so the loop meets it again.
             Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.state.view.epoch) => {}
             Some(Operation::Put(put)) if !put.is_waiting() => put::view_changed(ticket, operations, cx),
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
@@ -123,8 +124,8 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles the loss of stored data that the operation of `ticket` may depend on. A write that is already in the log
-/// ends with an unknown outcome. Gets, and writes that have had no effect yet, are restarted.
+/// Tells the operation `ticket` that stored data it may depend on were lost. A write that is already in the log ends
+/// with an unknown outcome. A get, or a write that has had no effect yet, is restarted.
 pub(crate) fn lost(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Put(put)) if !put.is_waiting() => put.give_up(cx),
@@ -149,7 +150,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             progress
         }
         Some(Operation::Forward(forward)) => forward.woken(cx),
-        // Timeout: the disk did not load the key, or make the record durable, in time.
+        // These operations time out when the disk is too slow to load the key or to sync their log record.
         Some(
             operation @ (Operation::ServeFetch(_) | Operation::Merge(_) | Operation::Voting(_) | Operation::KeyScan(_)),
         ) => operation.refuse(Refusal::DiskFailed, cx),

@@ -38,13 +38,13 @@ pub(crate) struct WriteBack {
     pub(super) is_stored: bool,
 }
 
-/// A step of a write-back, which copies the result of a read to a majority of the replicas. Other operations queue
-/// these steps, and they run at the end of the current event.
+/// A queued step of a write-back, which copies the result of a read to a majority of the replicas. The steps run at the
+/// end of the current event.
 #[derive(Debug)]
 pub(crate) enum WriteBackStep {
     Begin(Box<WriteBack>),
-    /// The result of a write-back's first step, which merges the object into the local copy: the merge is durable, or
-    /// it was refused.
+    /// The write-back has finished merging its object into the local copy. `Ok` means that the merge is durable, and
+    /// `Err` that it was refused.
     Merged(Ticket, Result<(), Refusal>),
 }
 
@@ -135,8 +135,8 @@ impl WriteBack {
         }
     }
 
-    /// Refuses the gets that are waiting for this write-back. A refusal promises that the request had no effect. The
-    /// promise holds, because a write-back, like a read repair, only copies versions that already exist.
+    /// Refuses the gets that are waiting for this write-back. A refusal guarantees that the request had no effect. That
+    /// is true here, because a write-back, like a read repair, only copies versions that already exist.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         self.answer(&refused(refusal), cx)
     }

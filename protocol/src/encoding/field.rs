@@ -55,7 +55,7 @@ macro_rules! fields {
     };
 }
 
-/// Encodes an enum as the number of its variant.
+/// Defines an enum with numbered variants, and implements `Field` for it by encoding the variant's number.
 macro_rules! numbered {
     ($(#[$about:meta])* $name:ident: $number:ident { $($(#[$meaning:meta])* $variant:ident = $value:literal,)* }) => {
         $(#[$about])*
@@ -94,7 +94,8 @@ macro_rules! numbered {
     };
 }
 
-/// Encodes an enum as `u8 kind` and the data of the variant, if it has any.
+/// Implements `Field` for an enum whose variants may carry data. The encoding is a one-byte tag, followed by the
+/// variant's data, if any.
 macro_rules! kinds {
     ($name:ident: $($variant:ident $(($held:ident))? = $kind:literal),*) => {
         impl $crate::encoding::Field for $name {

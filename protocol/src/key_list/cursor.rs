@@ -43,8 +43,8 @@ impl KeyCursor {
         KeyCursor((token.0 >> CUT_BITS) as u64)
     }
 
-    /// Returns the cursor that resumes a key listing after `token`, and after all tokens with the same top 63 bits.
-    /// Returns the end-of-listing cursor if no later token exists.
+    /// Returns the cursor that resumes a key listing after `token`. A cursor holds only a token's top 63 bits, so it
+    /// also skips all tokens that share them. Returns the end-of-listing cursor if no later token exists.
     pub fn behind(token: Token) -> KeyCursor {
         KeyCursor((KeyCursor::at(token).0 + 1) & (u64::MAX >> 1))
     }

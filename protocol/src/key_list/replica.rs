@@ -24,7 +24,7 @@ use crate::view::ConflictPolicy;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
-/// A coordinator's request for the keys of a replica.
+/// A coordinator's request that a replica list its keys in some virtual nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyAsk {
     pub keyspace: Bytes,
@@ -37,7 +37,7 @@ pub struct KeyAsk {
 
 fields!(KeyAsk: keyspace, vnodes, from, prefix, keys_max);
 
-/// A replica's answer to a key listing request. The listed state is durable on the replica.
+/// A replica's answer to a key listing request. It reflects only data that are durable on the replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyAnswer {
     Held(HeldKeys),
@@ -46,13 +46,13 @@ pub enum KeyAnswer {
 
 kinds!(KeyAnswer: Held(keys) = 1, Refused(refusal) = 2);
 
-/// Keys that a replica holds.
+/// One page of a replica's keys, returned for a key listing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HeldKeys {
     /// The keys, sorted by token.
     pub keys: Vec<HeldKey>,
-    /// The cursor at which the listing continues; all keys before it are in `keys`. It is the end-of-listing cursor if
-    /// the requested virtual nodes have no more keys.
+    /// The cursor for the next request; `keys` holds all keys before it. It is the end-of-listing cursor if the
+    /// requested virtual nodes have no more keys.
     pub next: KeyCursor,
 }
 
@@ -72,7 +72,7 @@ fields!(HeldKey: key, is_sure);
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyAsker {
     Peer(PeerRequest),
-    /// The request comes from a key listing that this same shard coordinates. Holds the listing's operation ID.
+    /// This shard itself, as the coordinator of the key listing. Holds the listing's operation ID.
     Own(Ticket),
 }
 
@@ -125,8 +125,8 @@ fn admit(asker: KeyAsker, ask: &KeyAsk, operations: &InFlight, cx: &mut Context<
         let group = ReplicaGroup { vnode: *vnode, copies };
         !repair.is_recovering_in(group) && (!is_register || repair.votes(group, bits.tokens(*vnode).first))
     };
-    // List only the leading vnodes that are readable. The coordinator requests the remaining ones afterwards, and then
-    // turns to another replica.
+    // Stop before the first unreadable virtual node. The coordinator requests the rest afterwards, is refused, and then
+    // asks another replica.
     let readable = ask.vnodes.iter().take_while(|vnode| is_readable(vnode)).last();
     let readable = readable.ok_or(Refusal::Unreadable)?;
     debug_assert!(first <= readable && readable <= last);
@@ -175,15 +175,15 @@ impl KeyScan {
             if self.ends_before(key.token()) {
                 return true;
             }
-            // Allow for clock skew: a deletion is timestamped by the hybrid clock, which may be ahead of the wall
-            // clock.
+            // The key is certainly live only if its deletion or expiry time is further away than the maximum clock
+            // skew. Deletions are timestamped by the hybrid clock, which may be ahead of the wall clock.
             let is_sure = lasts || wall.plus(CLOCK_SKEW_MAX) < found.purge_at;
             self.bytes += key.routed().len();
             self.held.keys.push(HeldKey { key, is_sure });
         }
         let Some(upto) = page.upto else {
-            // The scan is finished, but it may have stopped before requested vnodes that are unreadable. If so, return
-            // a cursor that points to them.
+            // The scan is finished, but its range may have left out requested virtual nodes that are unreadable. If so,
+            // return a cursor that points to them.
             let is_all = self.ask.vnodes.last().is_some_and(|last| bits.tokens(*last).last <= self.rest.last);
             self.held.next = if is_all { KeyCursor::START } else { KeyCursor::behind(self.rest.last) };
             return true;
@@ -193,7 +193,7 @@ impl KeyScan {
         }
         let next = KeyCursor::at(upto);
         if KEY_LIST_ENTRIES_MAX <= self.entries && self.ask.from < next {
-            // Drop the keys at the cursor's position, because the next request reads them again.
+            // Drop the keys at or after the returned cursor, because the next request reads them again.
             self.held.keys.retain(|held| held.key.token() < next.token());
             self.held.next = next;
             return true;
@@ -202,8 +202,8 @@ impl KeyScan {
         false
     }
 
-    /// True if the answer to a key listing ends before the key with `token`; the cursor for the next request is then
-    /// set. The answer ends once it is full, except that keys with the same cursor position always stay in one answer.
+    /// True if this page of the key listing is full and ends before `token`. In that case, also sets the cursor for the
+    /// next page. Keys with the same cursor position are never split across pages.
     fn ends_before(&mut self, token: Token) -> bool {
         let is_full = usize::from(self.ask.keys_max) <= self.held.keys.len() || KEY_LIST_BYTES_MAX <= self.bytes;
         let last = self.held.keys.last().map(|held| held.key.token()).filter(|last| is_full && are_apart(*last, token));

@@ -24,7 +24,7 @@ pub enum Step {
     Replied,
     /// Close the connection when the reply is sent.
     Quit,
-    /// Apply commands to keys, and reply.
+    /// Run this request's commands on their keys, and reply with the result.
     Keys(KeyRequest),
     /// `EXEC`: run the commands of this transaction, and reply with an array of their results. If a key named in
     /// `WATCH` has changed, run nothing.

@@ -109,7 +109,7 @@ impl Transaction {
         &self.watch
     }
 
-    /// True if a command changes the state of the connection, such as its database or name.
+    /// True if one of the queued commands changes the connection's state, such as its database or client name.
     pub fn changes_session(&self) -> bool {
         self.changes_session
     }
@@ -144,9 +144,9 @@ impl Transaction {
         }
     }
 
-    /// Checks that `command`, which is not a plain key command, is allowed in a `MULTI` transaction. Records how the
-    /// command affects the transaction, such as which keys or database it uses. If queueing the command requires a
-    /// permission on the selected database, returns that permission for the caller to check.
+    /// Checks that `command`, which is not a plain key command, is allowed inside `MULTI`. Also records which keys or
+    /// database it uses. Returns the permission that the command needs on the selected database, if any; the caller
+    /// must check it.
     fn note_other(
         &mut self,
         command: &ConnectionCommand,

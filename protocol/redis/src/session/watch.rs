@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// The `WATCH` state of a connection. Only single-key transactions can be conditional, so only one version is kept.
+/// The `WATCH` state of a connection. `WATCH` works only for single-key transactions, so the version of only one key is
+/// kept.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum WatchState {
     #[default]
@@ -40,9 +41,8 @@ impl WatchState {
         None
     }
 
-    /// Stores the `version` of the watched key, which a `WATCH` command has read. `finished` is the number that
-    /// identifies that command. A `version` of `None` means that the read failed. Does nothing if `UNWATCH` has been
-    /// called since.
+    /// Completes a `WATCH` command by storing the `version` that it read for its key; `None` means that the read
+    /// failed. `finished` is the command's ID. Does nothing if `UNWATCH` has been called in the meantime.
     pub fn finish(&mut self, finished: u32, version: Option<[u64; 2]>) {
         if let WatchState::Reading { keyspace, key, number } = self
             && *number == finished
@@ -56,7 +56,7 @@ impl WatchState {
         matches!(self, WatchState::Reading { .. })
     }
 
-    /// The only watched key, with its keyspace.
+    /// Returns the keyspace and name of the watched key, if exactly one key is watched.
     pub(super) fn key(&self) -> Option<(&Arc<str>, &Bytes)> {
         match self {
             WatchState::Reading { keyspace, key, .. } | WatchState::Key { keyspace, key, .. } => Some((keyspace, key)),

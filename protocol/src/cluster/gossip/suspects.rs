@@ -23,7 +23,7 @@ pub enum Standing {
     Alive,
     /// Some of the member's shards are suspected to be down.
     Partly,
-    /// All shards of the member are suspected to be down, or it has not reported for a long time.
+    /// All shards of the member are suspected to be down, or the member has sent no status report for a long time.
     Suspected,
 }
 
@@ -95,8 +95,8 @@ impl Gossip {
 
     /// True if a member's list of unreachable shards has changed in a way that must be gossiped immediately.
     ///
-    /// A shard that is new on the list is urgent news if too few other members already report it. A shard that has left
-    /// the list is always urgent news, because a shard is trusted again only when no member reports it.
+    /// Adding a shard is urgent if too few other members report it for it to be suspected. Removing a shard is always
+    /// urgent, because the shard stays suspected until nearly all members have withdrawn their reports.
     pub(super) fn changes_suspicion(&self, place: usize, before: &NodeState, state: &NodeState, now: Instant) -> bool {
         let is_back = before.silent.iter().any(|shard| !state.silent.contains(shard));
         let mut added = state.silent.iter().filter(|shard| !before.silent.contains(shard));
@@ -122,7 +122,8 @@ impl Gossip {
     /// Returns the state that `member` last reported through gossip, or `None` if there is no report that is recent
     /// enough to rely on.
     fn speaking<'a>(&self, member: &'a Member, now: Instant) -> Option<&'a NodeState> {
-        // Allow one repeat interval plus twenty gossip rounds, which is enough for nearly every report to arrive.
+        // A status report stays valid until the member is due to repeat it, plus twenty gossip rounds. That is enough
+        // for nearly every repeat to arrive.
         let silence_max = self.say_again_after() + self.round() * 20;
         let Heard { said, state } = member.heard.as_ref()?;
         (now - *said <= silence_max).then_some(state)

@@ -1,7 +1,7 @@
-//! Measures this shard's listening time: the elapsed time, excluding its own stalls.
+//! A clock for failure detection that excludes the time during which this shard itself was stalled.
 //!
-//! A shard that stalls receives nothing from its peers, and must not blame them for it. So this clock stops while the
-//! shard stalls, and the silence of peers is measured by it.
+//! A stalled shard receives nothing from its peers, and must not suspect them for that. So the silence of peers is
+//! measured on this clock, which stops during a stall.
 
 use core::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::now::Instant;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attention {
     looked: Instant,
-    /// The time for which this shard has run without stalling, up to `looked`.
+    /// This shard's total running time, excluding stalls, as of the instant `looked`.
     listened: Duration,
-    /// The end of the grace period after a stall of this shard, measured in run time that excludes stalls. Until then
-    /// no peer is suspected, because the peers' messages may still be in the kernel or in transit.
+    /// The end of the grace period that follows a stall of this shard, on the clock that excludes stalls. No peer is
+    /// suspected before then, because its messages may still be in kernel buffers or in transit.
     judges_from: Duration,
 }
 
@@ -24,7 +24,8 @@ impl Attention {
         Attention { looked: now, listened: Duration::ZERO, judges_from: Duration::ZERO }
     }
 
-    /// Advances the clock. Must be called regularly: a late call shows that the shard has stalled.
+    /// Advances this clock to `now`. Must be called regularly, because a late call is taken to mean that the shard has
+    /// stalled.
     pub(super) fn look(&mut self, now: Instant) {
         let stood_still = LINK_LOOK_INTERVAL_MAX < now - self.looked;
         self.listened = self.until(now);
@@ -39,7 +40,7 @@ impl Attention {
         self.listened + (now - self.looked).min(LINK_LOOK_INTERVAL_MAX)
     }
 
-    /// The time for which this shard has run without stalling, up to the last call of [`Attention::look`].
+    /// Returns this shard's total running time, excluding stalls, as of the last call of [`Attention::look`].
     pub(super) fn at_last_look(&self) -> Duration {
         self.listened
     }

@@ -10,8 +10,8 @@ use crate::slab::Slab;
 use crate::ticket::Ticket;
 
 impl Links {
-    /// Handles the peer's shutdown of its side of a link. Queued messages are still sent, and then [`Links::closed`] is
-    /// called.
+    /// Handles a half-close: the peer has stopped sending on `link`. Queued messages are still sent, and then
+    /// [`Links::closed`] is called.
     pub fn ended(&mut self, link: Ticket, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(Link { peer, is_draining, .. }) = self.open.get(link).copied() else { return };
         if !is_draining {
@@ -45,10 +45,11 @@ impl Links {
     fn leave(&mut self, link: Ticket, peer: PeerShard, is_in_order: bool, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(route) = self.routes.get_mut(&peer).filter(|route| route.link == Some(link)) else { return };
         route.link = None;
-        // Use half the idle timeout, because the two sides start their idle timers at different moments.
+        // Treat the close as an idle close if the link was unused for half the idle timeout. The full timeout would be
+        // too strict, because the two sides start their idle timers at different moments.
         let is_farewell = route.is_idle_for(LINK_IDLE_AFTER / 2, now);
-        // If this side is dialling too, the peer may have closed the link in favour of that dial. Wait for the dial's
-        // outcome before treating the peer as unreachable.
+        // If this shard is itself connecting to the peer, the peer may have closed this link in favour of the new one.
+        // So wait for that attempt to finish before marking the peer unreachable.
         if !(is_farewell || is_in_order && route.dialling.is_some()) {
             self.lose(peer, now, actions);
         }

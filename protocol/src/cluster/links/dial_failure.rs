@@ -2,7 +2,7 @@
 
 use crate::wire::RejectReason;
 
-/// The outcome of a dial that opened no link.
+/// Why an attempt to connect to a peer has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DialFailure {
     /// No node has answered.

@@ -16,12 +16,12 @@ pub(super) struct Link {
     /// The protocol version that both sides use.
     pub(super) version: PeerVersion,
     pub(super) is_dialled_here: bool,
-    /// The time on the peer's clock at which the peer dialled or accepted this link.
+    /// When the peer initiated or accepted this connection, by the peer's own clock.
     pub(super) greeted: Instant,
-    /// When data last arrived on the link. Like `heard_alive`, it is measured on the `Attention` clock, which stops
-    /// while this shard stalls.
+    /// When data last arrived on the connection. Measured on the `Attention` clock, which stops while this shard is
+    /// stalled.
     heard: Duration,
-    /// When the last heartbeat arrived.
+    /// When the last heartbeat arrived. Measured on the `Attention` clock, which stops while this shard is stalled.
     heard_alive: Duration,
     habits: PhiAccrual,
     alive_said: Instant,
@@ -32,8 +32,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Creates the state of a link that opens `now`. `listened` is the current reading of the `Attention` clock, which
-    /// excludes this shard's stalls.
+    /// Creates the state of a newly opened connection. `listened` is the current time on the failure detector's clock,
+    /// which excludes this shard's stalls.
     pub(super) fn new(
         (peer, version): (PeerShard, PeerVersion),
         is_dialled_here: bool,
@@ -55,21 +55,21 @@ impl Link {
         }
     }
 
-    /// Decides between two links to the same peer: true if this link is kept and `new` is drained. Both sides reach the
-    /// same result.
+    /// Chooses between two connections to the same peer. Returns true if this one is kept and `new` is closed
+    /// gracefully. Both ends make the same choice.
     pub(super) fn outlives(&self, new: &Link, own: PeerShard) -> bool {
-        // A shard dials only when it has no link, so a new dial shows that the dialling side has lost the existing
+        // A shard connects only when it has no link. So a new connection shows that its initiator has lost the existing
         // link.
         let is_lost = if new.is_dialled_here { self.is_dialled_here } else { self.is_lost_to_peer(new) };
-        // If the existing link is not lost, either both sides have dialled at the same time, or the new link is an
-        // abandoned dial that arrives late. In the first case, keep the link that the lower `PeerShard` dialled. In the
-        // second, keep the existing link.
+        // If the existing link is not lost, there are two cases. If both sides connected at the same time, keep the
+        // link that the lower `PeerShard` initiated. If `new` is a late arrival from an abandoned attempt, keep the
+        // existing link.
         let is_preferred = self.is_dialled_here == (own < self.peer) || self.is_dialled_here == new.is_dialled_here;
         !self.is_outdated && !is_lost && is_preferred
     }
 
-    /// True if the peer has lost this link, and perhaps messages on it. The evidence is that the peer dialled the link
-    /// `new` after this link was established.
+    /// True if the peer has lost this connection, and perhaps messages on it. That is assumed if the peer initiated the
+    /// connection `new` after this one was established.
     pub(super) fn is_lost_to_peer(&self, new: &Link) -> bool {
         !new.is_dialled_here && self.greeted < new.greeted
     }

@@ -18,14 +18,14 @@ use crate::wire::PeerGreeting;
 use crate::wire::peer::{PeerMessage, Stamp};
 
 impl Links {
-    /// Registers a link that a peer has opened to this shard. Returns the link's ticket (handle), which the actions
-    /// appended to `actions` already refer to.
+    /// Registers an incoming connection from a peer, and returns its handle. The actions that this call appends to
+    /// `actions` already use that handle.
     pub fn accept(&mut self, (greeting, version): Caller, now: Instant, actions: &mut Vec<LinkAction>) -> Ticket {
         self.open((greeting, version), false, now, actions)
     }
 
-    /// Registers the link that a successful dial to the shard `to` has opened. The link may lead to a different shard
-    /// of the same node, if that node has fewer shards than assumed.
+    /// Registers a successful outgoing connection to the shard `to`. It may have reached a different shard of the same
+    /// node, if that node has fewer shards than assumed.
     pub fn dial_succeeded(
         &mut self,
         to: PeerShard,
@@ -45,8 +45,8 @@ impl Links {
         let has_moved = dial.is_some_and(|dial| self.note_failure(to.node, dial, failure, now));
         let Some(route) = self.routes.get_mut(&to) else { return };
         if route.link.is_none() && route.is_reachable() && has_moved {
-            // The node has probably moved. Keep the queued messages, and try its agreed address before marking the
-            // shard unreachable.
+            // The node has probably moved to the address recorded in the topology. Keep the queued messages, and try
+            // that address before marking the shard unreachable.
             self.dial(to, now, actions);
         } else if route.link.is_none() {
             self.lose(to, now, actions);
@@ -60,15 +60,14 @@ impl Links {
         }
     }
 
-    /// Records a failed dial to `node`. The kind of failure determines the address of the next dial, and whether that
-    /// dial uses TLS. Returns true if the node has probably moved from the dialled address to the one recorded in the
-    /// topology.
+    /// Records a failed attempt to connect to `node`. The kind of failure determines which address is tried next, and
+    /// whether with TLS. Returns true if the node has probably moved to the address recorded in the topology.
     fn note_failure(&mut self, node: NodeId, dial: PendingDial, failure: DialFailure, now: Instant) -> bool {
         if failure == DialFailure::Refused {
             self.nodes.get_mut(&node).into_iter().for_each(|node| node.has_refused = !dial.follows_refusal);
             if !dial.follows_refusal {
-                // The node is probably at this address but requires TLS. Retry the address next, because the search
-                // would return to it only after all others.
+                // The node is probably at this address but requires TLS. Retry it right away, because the address
+                // search would otherwise try all other addresses first.
                 self.addresses.repeat(node, dial.address);
                 return false;
             }
@@ -85,8 +84,8 @@ impl Links {
     /// Starts a dial to the shard `to`, which must have an entry in `routes`.
     pub(super) fn dial(&mut self, to: PeerShard, now: Instant, actions: &mut Vec<LinkAction>) {
         if self.routes.get(&to).is_some_and(Route::is_reachable) {
-            // A failed dial to another shard of the node may have started an address search. No dial to this shard has
-            // failed, so assume that its address is unchanged.
+            // No attempt to connect to this shard has failed, so assume that the node's address is unchanged. Cancel
+            // any search for a new address that a failure with another of its shards has started.
             self.addresses.end_search(to.node);
         }
         let (address, _) = self.address_of(to.node, now);
@@ -126,9 +125,9 @@ impl Links {
         link
     }
 
-    /// Makes `link` the link on which messages to a peer's shard are sent. Warns the peer that it may have missed
-    /// messages in two cases: the peer was unreachable, or `has_missed` is true. `has_missed` means that the peer lost
-    /// an earlier link without this shard noticing.
+    /// Makes `link` the active connection to a peer's shard. If the peer was unreachable or `has_missed` is true, warns
+    /// the peer that it may have missed messages. `has_missed` means that the peer lost an earlier connection without
+    /// this shard noticing.
     fn take_into_use(
         &mut self,
         link: Ticket,
@@ -167,8 +166,8 @@ impl Links {
             let waiting = self.take_waiting(id);
             self.lay_routes(now, actions);
             if is_owed {
-                // With the new shard count it is unknown which of the node's shards missed a message, so notify all of
-                // them.
+                // One of the node's shards has missed a message. The shard count has changed, so it is unknown which
+                // one. Warn all of them.
                 for shard in (0..greeting.shards.get()).map(ShardIndex) {
                     let route = self.route(PeerShard { node: id, shard }, now);
                     route.into_iter().for_each(|route| route.owes_notice = Some(now));
@@ -198,7 +197,7 @@ impl Links {
         for (epoch, message) in waiting {
             match message.vnode(&self.view.ring).map(|vnode| shard_of(vnode, shards)) {
                 Some(shard) => self.send(PeerShard { node, shard }, epoch, message, now, actions),
-                // The message is a reply to a shard that does not exist, so drop it.
+                // The message is a reply for a shard that does not exist, so drop it.
                 None => self.dropped += 1,
             }
         }

@@ -17,7 +17,8 @@ use crate::ticket::Ticket;
 
 #[derive(Debug)]
 pub(super) struct Route {
-    /// True if the two shards share replicated virtual nodes, so that the link stays open even when idle.
+    /// True if the connection stays open even when idle. That is the case if both shards replicate a common virtual
+    /// node.
     pub(super) is_kept: bool,
     /// The link on which messages to the peer are sent.
     pub(super) link: Option<Ticket>,
@@ -34,8 +35,7 @@ pub(super) struct Route {
     /// Number of links opened to this peer so far.
     pub(super) opened: u64,
     pub(super) waiting: Waiting,
-    /// The time at which to tell the peer that it has missed messages. Set when a notice (one-way message) to the peer
-    /// was lost.
+    /// When to warn the peer that it has missed messages. Set when a one-way message to the peer is lost.
     pub(super) owes_notice: Option<Instant>,
     /// The peer's reachability as last reported to the protocol state machine. `Some` means reachable, and holds the
     /// shard count of the peer's node. `None` means unreachable.
@@ -47,9 +47,9 @@ pub(super) struct Route {
 pub(super) struct PendingDial {
     pub(super) address: Arc<str>,
     pub(super) step: SearchStep,
-    /// True if this dial follows the node's refusal of a connection without TLS. It is a copy of
-    /// [`Links::has_refused_plain`] from the start of the dial, because dials to the node's other shards may change
-    /// that flag meanwhile.
+    /// True if this attempt was made after the node refused a plaintext connection. It is a snapshot of
+    /// [`Links::has_refused_plain`], because attempts to reach the node's other shards may change that flag in the
+    /// meantime.
     pub(super) follows_refusal: bool,
 }
 
@@ -84,7 +84,7 @@ impl Route {
         !self.is_kept && time <= now - self.used
     }
 
-    /// Clears failures and suspicion.
+    /// Marks the peer as reachable again, by clearing its failure count and the failure detector's suspicion.
     pub(super) fn forgive(&mut self) {
         (self.failures, self.is_suspected) = (0, false);
     }
@@ -118,8 +118,7 @@ impl Route {
 }
 
 impl Links {
-    /// Recomputes the set of remote shards for which this shard keeps connection state, and decides which of the links
-    /// to them stay open permanently.
+    /// Recomputes which remote shards this shard tracks, and which of the connections to them stay open permanently.
     pub(super) fn lay_routes(&mut self, now: Instant, actions: &mut Vec<LinkAction>) {
         let nodes = &self.nodes;
         let shards_of = |node| nodes.get(&node).map_or(self.shards, |node| node.shards);
@@ -155,8 +154,8 @@ impl Links {
             let is_wanted = route.is_kept || !route.is_reachable() || route.owes_notice.is_some();
             if route.owes_notice.is_none() && route.is_idle_for(LINK_IDLE_AFTER, now) {
                 route.link.take().into_iter().for_each(|link| drain(&mut self.open, link, actions));
-                // Clear the failures of an idle route. If the shard was unreachable, the next message to it tests that
-                // again.
+                // The peer is not needed at the moment, so forget its failures. The next message to it will show
+                // whether it is still unreachable.
                 route.forgive();
                 self.dropped += route.notify(*peer, self.nodes.get(&peer.node).map(|node| node.shards), actions);
             } else if (is_outdated || is_wanted && !route.has_way()) && route.rests_until + head_start <= now {

@@ -15,7 +15,7 @@ pub struct LinkState {
     pub peer: PeerShard,
     /// The link on which messages to the peer are sent, if one is open.
     pub link: Option<Ticket>,
-    /// True if the link works, or if none is needed and no failure is known.
+    /// True if the peer counts as up: either its connection works, or it needs no connection and has no known failure.
     pub is_up: bool,
     /// The failure detector's suspicion level, or 0 if there is no link. The peer is suspected once this reaches
     /// [`crate::limits::PHI_SUSPECTED`].
@@ -31,7 +31,7 @@ impl Links {
         self.nodes.get(&node).map(|node| node.clock).unwrap_or_default()
     }
 
-    /// The number of shards of a node and the address for its clients, if the node has reported them.
+    /// Returns the shard count of `node` and the address on which it serves clients, if the node has reported them.
     pub fn told_by(&self, node: NodeId) -> Option<(NonZeroU16, Option<&str>)> {
         let node = self.nodes.get(&node).filter(|node| node.life.is_some())?;
         Some((node.shards, node.client_addr.as_deref()))
@@ -53,7 +53,7 @@ impl Links {
         self.states_of(node).map(|state| state.phi).fold(0.0, f64::max)
     }
 
-    /// The unreachable shards of peers that share virtual nodes with this shard.
+    /// Returns the unreachable remote shards, counting only those that share a virtual node with this shard.
     pub fn silent(&self) -> impl Iterator<Item = PeerShard> {
         let is_silent = |(_, route): &(&PeerShard, &Route)| route.is_kept && !route.is_reachable();
         self.routes.iter().filter(is_silent).map(|(peer, _)| *peer)

@@ -11,7 +11,8 @@ use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
 impl Get {
-    /// Asks more nodes until enough are asked for the quorum, at least one of them for the full object.
+    /// Sends read requests to more nodes until a quorum is possible. At least one node is asked for the full object
+    /// rather than a digest.
     pub(super) fn ask_enough(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         while !self.plan.quorum.suffice(self.candidates()) {
             let wanted = self.plan.quorum.wanted(self.candidates());

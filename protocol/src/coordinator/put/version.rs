@@ -79,7 +79,7 @@ impl Put {
         cx: &mut Context<'_>,
     ) -> Option<EncodedObject> {
         let policy = self.plan.policy;
-        // A delete without a context deletes all versions that this replica has.
+        // A delete without a causal context deletes all versions that this replica has.
         let deletes_all = kind == SiblingKind::Tombstone && seen.is_empty() && policy == ConflictPolicy::Siblings;
         let seen_here = deletes_all.then(|| before.map(EncodedObject::seen)).flatten();
         let seen = seen_here.as_ref().unwrap_or(seen);

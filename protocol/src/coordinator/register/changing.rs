@@ -101,8 +101,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         Ok(dot) => {
             let ballot = Ballot { epoch, dot };
             let Some(mut register) = take(ticket, operations) else { return };
-            // Treat outcomes from before the tombstone expiry horizon as forgotten, because a sweep (tombstone cleanup)
-            // may have removed the record that held them.
+            // A register's record remembers the outcomes of recent writes, to recognize retries. Treat outcomes from
+            // before the tombstone expiry horizon as forgotten, because tombstone cleanup may have purged their record.
             let forgotten = Ballot { epoch: cx.state.view.sweeps.horizon.epoch, ..Ballot::default() };
             register.stage =
                 RegisterStage::Preparing { ballot, record: RegisterRecord { forgotten, ..RegisterRecord::default() } };
@@ -120,8 +120,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
 }
 
-/// Applies the requests to `record` and proposes the result to all replicas. Requires that a majority has promised
-/// `ballot` and has accepted nothing newer than `record`.
+/// Runs the Paxos accept phase: applies the requests to `record` and proposes the result to all replicas. A majority
+/// must have promised `ballot`, and must have accepted nothing newer than `record`.
 pub(super) fn write(
     ticket: Ticket,
     ballot: Ballot,
@@ -174,7 +174,8 @@ impl Register {
                     continue;
                 }
             };
-            // Record the edit immediately, so that the next edit of this attempt can see that a write has happened.
+            // Note each edit (read-modify-write) in the record right away, so that the next edit in the batch can see
+            // whether a value was written.
             if request.is_edit() && effect != Effect::Nothing {
                 let id = EditId(self.first_sent.unwrap_or(ballot));
                 record.remember_edits(id, ballot, effect == Effect::Written, &mut older);

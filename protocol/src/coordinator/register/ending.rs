@@ -41,8 +41,8 @@ pub(super) fn agreed(
 /// higher than `ballot`.
 pub(super) fn give_way(key: &ObjectKey, ballot: Ballot, cx: &mut Context<'_>) {
     cx.state.registers.take_lead(key);
-    // If `ballot` is too far ahead, the clock stays unchanged. The replica then rejects the next ballot too, but
-    // accepts later ones.
+    // Ignore a failure: if `ballot` is too far in the future, the clock stays unchanged. The replica then rejects this
+    // shard's next ballot too, but accepts later ones.
     let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
 }
 
@@ -68,7 +68,8 @@ pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFligh
     }
 }
 
-/// Lets the next queued request of the key start, if `register` was the key's active operation.
+/// Releases the per-key lock if the operation `register` holds it, so that the next queued request for the key can
+/// start.
 fn free(register: Box<Register>, cx: &mut Context<'_>) {
     if register.has_turn {
         cx.state.registers.free.push(register.key);

@@ -24,8 +24,8 @@ pub(super) fn read(mut register: Box<Register>, is_first: bool, operations: &mut
     ask(register, asked, |place| Ask::Read { is_whole: is_whole(place) }, operations, cx);
 }
 
-/// Selects a minimal quorum of reachable replicas, this node first, and the replica that is to return the full record.
-/// Returns all replicas and `None` if too few are reachable.
+/// Selects a minimal quorum of reachable replicas, preferring this node. Also returns the replica to ask for the full
+/// record. If too few replicas are reachable, returns all of them and `None`.
 fn nearest(register: &Register, cx: &Context<'_>) -> (ReplicaSet, Option<usize>) {
     let (plan, view) = (&register.plan, &cx.state.view);
     let (quorum, own) = (plan.quorum.anew(), plan.me.map(usize::from));
@@ -73,8 +73,8 @@ pub(super) fn conclude_read(
         if is_over && is_planted(Planted::ExpiryNotAgreed) {
             (record.value, record.expires_at) = (None, None);
         } else if is_over || cx.state.clock_skew.is_ours_off(cx.now) {
-            // Clocks differ between nodes, so the replicas must agree that the value has expired before a client sees
-            // that. Queue the get for a Paxos round.
+            // Clocks differ between nodes, so a client may see a value as expired only after the replicas have agreed
+            // on that. Queue the get for a Paxos round.
             register.stage = RegisterStage::Waiting;
             let wake = register.wake();
             let ticket = operations.insert(Operation::Register(register), Some(wake));

@@ -27,7 +27,7 @@ pub(super) struct RegisterRequest {
     /// The time to live of a written value; `None` if it never expires.
     lifetime: Option<Duration>,
     begun: Instant,
-    /// The time at which the request fails, with an unknown outcome or a refusal.
+    /// When the request times out. It is then refused, or its outcome is reported as unknown.
     pub(super) deadline: Instant,
     outcome: Outcome,
 }
@@ -37,39 +37,39 @@ pub(super) enum Purpose {
     Get(Requester),
     Change(Requester, Box<Change>, Version),
     Edit(Requester, Arc<dyn Edit>, EditAnswers),
-    /// A no-op change that makes the replicas agree on a register whose copies repair could not merge. Holds the ID of
-    /// the repair operation to notify, if any.
+    /// A no-op write that makes the replicas agree on a register. It is used when repair cannot merge their copies.
+    /// Holds the ID of the repair operation to notify, if any.
     Settle(Option<Ticket>),
 }
 
-/// The results of an edit (a read-modify-write function): one for each Paxos attempt that ran the edit, with that
-/// attempt's ballot. All results are kept, because the coordinator learns only later which attempt took effect.
+/// The results of an edit (a read-modify-write function), one for each Paxos attempt that ran it, with the attempt's
+/// ballot. All are kept, because the coordinator learns only later which attempt took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
-/// The outcome that a request reports if a majority accepts the record of the current attempt.
+/// The result to report for a request if its current Paxos attempt succeeds.
 #[derive(Clone, Debug)]
 enum Outcome {
-    /// The request reports the register's current value, or its absence.
+    /// Reply with the register's current value, or with "not found" if it has none.
     Holds,
-    /// The change succeeded. Holds the version that it created, and the sum if it was an addition.
+    /// The write succeeded. Holds the version that it created and, for an increment, the resulting number.
     Changed(Ballot, Option<i64>),
     Conflict,
     Edited(Bytes),
 }
 
-/// The effect of a request on the record.
+/// How applying a request has affected the register's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
-    /// The request left the value unchanged in this attempt: it only reads, its condition failed, or an earlier attempt
-    /// applied it.
+    /// The request left the value unchanged in this Paxos attempt. It is a read, or its condition failed, or an earlier
+    /// attempt has already applied it.
     Nothing,
-    /// The request's edit (read-modify-write function) ran, but left the value unchanged.
+    /// The request ran a read-modify-write function, which left the value unchanged.
     Looked,
     Written,
 }
 
-/// The ballot under which an earlier Paxos attempt has applied an operation's edits (read-modify-write functions), or
-/// `None` if no attempt has. An attempt applies all its edits together, so one result holds for all of them.
+/// Whether an earlier Paxos attempt has already applied an operation's edits (read-modify-write functions). `Some`
+/// holds that attempt's ballot. An attempt applies all its edits together, so one result covers all of them.
 pub(super) type EditsMade = Result<Option<Ballot>, Rejection>;
 
 impl RegisterRequest {
@@ -153,9 +153,9 @@ impl RegisterRequest {
         Ok(effect)
     }
 
-    /// Lowers the version that this request reports for its write to just below `ballot`. Called when a later request
-    /// in the same Paxos attempt overwrites the value. Both writes share the ballot, so otherwise two clients would see
-    /// different values with the same version.
+    /// Gives this request's write a version just below `ballot`, because a later request in the same Paxos attempt
+    /// overwrites it. Otherwise both writes would report `ballot`, and two clients would see different values with the
+    /// same version.
     pub(super) fn lose_version(&mut self, record: &mut RegisterRecord, ballot: Ballot) {
         if let (Purpose::Change(_, change, _), Outcome::Changed(version, _)) = (&self.purpose, &mut self.outcome)
             && *version == ballot
@@ -215,8 +215,8 @@ impl RegisterRequest {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failure {
     pub(super) refusal: Refusal,
-    /// True if changes were already sent to replicas and may take effect. They are then reported as unknown, not
-    /// refused.
+    /// True if the write was already sent to replicas and may still take effect. The client then gets the outcome
+    /// "unknown" instead of a refusal.
     pub(super) is_out: bool,
 }
 
@@ -225,8 +225,8 @@ impl Failure {
     /// attempt has already sent the change to the replicas, so that it may take effect.
     pub(super) fn of(rejection: Rejection, is_out: bool) -> Failure {
         match rejection {
-            // A later change from the same client has been applied, so this change may have been applied before it. Its
-            // outcome is unknown.
+            // A later write from the same client has already been applied. This write may or may not have been applied
+            // before it, so the outcome is unknown.
             Rejection::GoneOn => Failure { refusal: Refusal::NotRemembered, is_out: true },
             Rejection::NotRemembered => Failure { refusal: Refusal::NotRemembered, is_out },
             Rejection::TooLong => Failure { refusal: Refusal::ValueTooLarge, is_out },
@@ -238,9 +238,9 @@ fn answers_bytes(answers: &EditAnswers) -> usize {
     answers.iter().map(|entry| size_of_val(entry) + entry.1.len()).sum()
 }
 
-/// Reports the outcome of a Paxos round that was run only to make the replicas of `key` agree. `pull` is the ID of the
-/// repair operation that waits for the outcome. If `pull` is `None` and the round failed, a comparison with the key's
-/// other replicas is scheduled.
+/// Reports the outcome of a no-op Paxos round that was run to make the replicas of `key` agree. `pull` is the ID of the
+/// repair operation that waits for the outcome. If none is waiting and the round failed, schedules a repair with the
+/// key's other replicas.
 pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
     match pull {
         Some(pull) => cx.state.repair.merged.push((pull, outcome)),

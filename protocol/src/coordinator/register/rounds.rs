@@ -91,8 +91,8 @@ pub(crate) fn on_answer(
         let progress = change.on_answer((from, epoch), vote == Vote::Taken, cx);
         return operations.settle(ticket, progress);
     }
-    // Handle expired timers before counting the vote. After a stall the core processes a backlog of old answers: the
-    // replica may have lost the state behind its answer since, and requests may have passed their deadlines.
+    // Handle expired timers before counting the vote, because after a stall this shard works through a backlog of old
+    // answers. In the meantime the replica may have lost the state that it voted on, and requests may have timed out.
     if get_mut(ticket, operations).is_some_and(|register| register.wake() <= cx.now.instant) {
         woken(ticket, operations, cx);
     }
@@ -154,8 +154,8 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     let refusal = register.refusal;
     match register.outbid {
         Some(ballot) if register.has_turn => {
-            // Advance the clock, so that the next ballot is higher than the competing one. This fails if that ballot's
-            // time is too far ahead.
+            // Advance the clock, so that the next ballot is higher than the competing one. If the competing ballot is
+            // too far in the future, the clock stays unchanged.
             let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
             pause(ticket, operations, cx);
         }
@@ -178,8 +178,8 @@ pub(crate) fn link_down(ticket: Ticket, node: NodeId, operations: &mut InFlight,
 }
 
 impl Register {
-    /// True if this operation is reading for a watch and the local replica has not answered. Such a read must include
-    /// this node's record.
+    /// True if this operation is reading a watched key and the local replica has not answered yet. A read for a watch
+    /// must include the local copy.
     fn lacks_own_vote(&self) -> bool {
         matches!(self.stage, RegisterStage::Reading { .. })
             && self.requests.iter().any(RegisterRequest::is_watch_get)
@@ -218,8 +218,8 @@ impl Register {
                     *record = told;
                 }
             }
-            // Ignore records at or above this ballot: a replica that received the prepare request twice may have
-            // accepted a higher ballot in between.
+            // Ignore records that were accepted at or above this attempt's ballot. A replica can return one if it
+            // receives the prepare request twice and accepts a higher ballot in between.
             RegisterStage::Preparing { ballot, record } => {
                 if let Some(told) = told.filter(|told| record.accepted < told.accepted && told.accepted < *ballot) {
                     *record = told;
