@@ -12,7 +12,7 @@ numbered! {
     Trouble: u8 {
         /// A shard has terminated, or has not responded for a long time.
         ShardSilent = 1,
-        /// The node has lost data and cannot restore them, because a replica that may have the data is unreachable.
+        /// The node has lost data, and its repair is blocked because a replica that may hold the data is unreachable.
         LossWaits = 2,
         DiskFailing = 3,
         /// Writes to the disk do not complete.
@@ -21,8 +21,8 @@ numbered! {
         DiskFull = 5,
         /// The wall clock differs so much from those of the other members that writes are refused.
         ClockApart = 6,
-        /// The node refuses writes because it has seen timestamps too far ahead of its wall clock: the clock was ahead
-        /// and has been set back.
+        /// The node's wall clock was ahead and has been set back. The node refuses writes, because it has already seen
+        /// timestamps that are too far in the future.
         ClockAhead = 7,
         /// The sorted store has failed, and will be reopened.
         StoreDown = 8,
@@ -30,10 +30,10 @@ numbered! {
         OutOfReach = 9,
         /// The node is shutting down, and refuses new requests.
         Stopping = 10,
-        /// The replica has lost register data, and does not vote on those registers yet.
+        /// The node has lost data of registers (linearizable keys). It does not take part in their Paxos rounds yet.
         NonVoting = 11,
-        /// The node has not yet compared all its data with the other replicas. On the wire, this is reported as counts
-        /// of the pending repair work rather than as a bit in the set of troubles.
+        /// Anti-entropy repair has not yet compared all the node's data with the other replicas. Unlike other troubles,
+        /// this one is not sent as a bit. The node sends counts of its pending repair work instead.
         Behind = 12,
         /// The thread that runs the scripts of Redis clients makes no progress.
         ScriptsStuck = 13,
@@ -45,8 +45,8 @@ numbered! {
         DiskSlow = 16,
         /// The operator's certificate for clients has expired.
         CertificateExpired = 20,
-        /// The members disagree on the cluster key, and this node's key differs from the one that the larger group
-        /// shares.
+        /// The members do not all use the same cluster key (their shared secret), and this node is outside the larger
+        /// group.
         ClusterKeyApart = 21,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,

@@ -1,10 +1,11 @@
-//! Computes the verdict of `rondo status` from what each member reports about itself and its links.
+//! Computes the cluster health that `rondo status` shows. The input is each member's report on itself and its
+//! connections to the other members.
 //!
 //! If a quorum request fails or would fail, [`Verdict::is_well`] must be false. [`Verdict::keeps_quorum`] must then be
 //! false too, unless the node was only busy. The simulator checks both rules (`checkers/status.rs`).
 //!
-//! That the caller can reach a member proves nothing about the links between members. So each member is asked which
-//! members it reaches, and whether they suffice for its quorums.
+//! The caller may reach every member even if the members cannot reach each other. So each member is asked which peers
+//! it reaches, and whether they are enough for its quorums.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ pub struct Verdict {
     pub troubles: BTreeMap<Trouble, Vec<NodeId>>,
     /// Network partitions: each member that cannot reach other running members, with those members.
     pub partitions: Vec<(NodeId, Vec<NodeId>)>,
-    /// True if every member that reports can serve quorum requests for all keys.
+    /// True if every member that sent a health report can reach a quorum for all keys.
     pub keeps_quorum: bool,
 }
 
@@ -58,8 +59,8 @@ impl Verdict {
             let cut_off: Vec<NodeId> = unreachable.iter().copied().filter(reports).collect();
             if !cut_off.is_empty() && !is_planted(Planted::PartitionUnreported) {
                 verdict.partitions.push((*id, cut_off));
-                // Assume that a partition breaks quorums: one side may have removed the other from the ring without the
-                // removed side knowing.
+                // Assume that a partition breaks quorums. One side may have removed the other side's nodes from the
+                // ring, and these nodes would not know it.
                 verdict.keeps_quorum = false;
             }
         }

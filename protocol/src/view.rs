@@ -68,11 +68,11 @@ pub struct ClusterView {
     pub cluster_id: u64,
     pub me: NodeId,
     pub ring: Ring,
-    /// The ring that is to replace the current one, while data move.
+    /// The ring that will replace the current one. `None` unless data is moving between nodes.
     pub next: Option<NextRing>,
     /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
-    /// Members that an operator has declared permanently lost, and whose copies do not count towards quorums.
+    /// The members that quorums ignore, because an operator has declared them permanently lost.
     pub written_off: Vec<NodeId>,
     /// Dropped keyspaces of which some member may still store keys.
     pub dropped: Vec<String>,
@@ -80,10 +80,12 @@ pub struct ClusterView {
     pub access: Arc<Access>,
 }
 
-/// The replicas and fallbacks of a replica group, in the current ring and in the next one.
+/// The replicas and fallback nodes for one replica group (the keys of a virtual node that share a replication factor).
+/// During a ring change, it covers both the current and the next ring.
 #[derive(Clone, Copy, Debug)]
 pub struct Placement<'a> {
-    /// The replicas and fallbacks, in the order in which they are asked. `ring` and `next` hold indices into this list.
+    /// The replicas and fallback nodes, in order of preference. The fields `ring` and `next` hold indices into this
+    /// list.
     pub nodes: &'a [NodeId],
     /// The replicas in the current ring.
     pub ring: ReplicaSet,
@@ -117,7 +119,8 @@ impl ClusterView {
         keyspace.replicas.clamp(1, self.ring.copies_max())
     }
 
-    /// Returns the keyspace with this name, and its replication factor in the current and the next ring.
+    /// Looks up a keyspace by name. Also returns its replication factor, both for the current ring and for the one
+    /// after a ring change.
     pub fn place(&self, name: &[u8]) -> Option<(&Keyspace, Copies)> {
         let place = self.keyspaces.iter().position(|keyspace| keyspace.name.as_bytes() == name)?;
         Some((&self.keyspaces[place], self.copies_at(place)))
@@ -134,7 +137,7 @@ impl ClusterView {
         copies.into_iter()
     }
 
-    /// Returns the (old, new) replication factors of all keyspaces from the view `before` that still exist in this
+    /// Returns the old and new replication factor of each keyspace that exists both in the view `before` and in this
     /// view.
     pub fn regrouped(&self, before: &ClusterView) -> BTreeSet<(Copies, Copies)> {
         let known = before.keyspaces.iter().zip(0..);
@@ -142,15 +145,15 @@ impl ClusterView {
         both.collect()
     }
 
-    /// True if a keyspace of the view `before` has changed its N or was dropped. Its keys then belong to other replica
-    /// groups, or to none.
+    /// True if any keyspace was dropped, or its replication factor has changed, since the view `before`. Its keys then
+    /// belong to different replica groups, or to none.
     pub fn has_regrouped(&self, before: &ClusterView) -> bool {
         let is_gone = |keyspace: &Keyspace| self.keyspace(keyspace.name.as_bytes()).is_none();
         self.regrouped(before).iter().any(|(was, is)| was != is) || before.keyspaces.iter().any(is_gone)
     }
 
-    /// True if some keyspace has the replication factor of `group`. A node in another epoch may refer to replica groups
-    /// that do not exist in this view.
+    /// True if the replica group `group` exists in this view, meaning that some keyspace has its replication factor. A
+    /// peer with a different topology version may refer to groups that do not exist here.
     pub fn has(&self, group: ReplicaGroup) -> bool {
         self.copies().any(|copies| copies == group.copies)
     }
@@ -172,8 +175,8 @@ impl ClusterView {
         placement
     }
 
-    /// Returns the virtual nodes in which some keyspace lacks a majority of answering replicas, according to `answers`.
-    /// While keys move, requests need a majority in both the current ring and the next one.
+    /// Returns the virtual nodes for which at least one keyspace has no quorum. `answers` tells whether a replica is
+    /// responding. During a ring change, a quorum needs a majority in both the current and the next ring.
     pub fn vnodes_without_quorum(&self, answers: impl Fn(VNode, NodeId) -> bool) -> impl Iterator<Item = VNode> {
         let all_copies: Vec<Copies> = self.copies().collect();
         let lacks_quorum = move |vnode: &VNode| {
@@ -188,9 +191,8 @@ impl ClusterView {
         (0..self.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(lacks_quorum)
     }
 
-    /// Returns `replicas` without the members that were declared permanently lost (written off). If all replicas are
-    /// lost, returns the first surviving node of the preference list `nodes` instead, although that node does not have
-    /// the data.
+    /// Removes the members that were written off (declared permanently lost) from `replicas`. If that leaves none,
+    /// returns the first surviving node in the preference list `nodes`, although that node does not have the data.
     #[inline]
     fn left_of(&self, nodes: &[NodeId], replicas: ReplicaSet) -> ReplicaSet {
         if self.written_off.is_empty() {
@@ -205,20 +207,20 @@ impl ClusterView {
         if left.is_empty() { replicas } else { left }
     }
 
-    /// True if data placement is the same as in the view `before`, and neither view has a ring change in progress.
-    /// Switching to this view then moves no data, and affects only the requests in progress.
+    /// True if switching from the view `before` to this view moves no data, and so affects only the requests in
+    /// progress. That requires the same data placement in both views, and no ring change in progress in either.
     pub fn keeps_as(&self, before: &ClusterView) -> bool {
         let is_still = self.next.is_none() && before.next.is_none();
         let are_same = self.written_off == before.written_off && self.copies().eq(before.copies());
         is_still && are_same && self.ring.fingerprint() == before.ring.fingerprint()
     }
 
-    /// True if a ring change can complete, so that the next ring replaces the current one. `is_complete` tells whether
-    /// a node has received all its data.
+    /// True if the ring change in progress can finish, so that the next ring replaces the current one. `is_complete`
+    /// tells whether a node has received all its data.
     ///
-    /// Each replica group whose replicas change must meet two conditions. All its new replicas are complete, and a
-    /// majority of its replicas in the next ring is complete. Every majority in the next ring then includes a replica
-    /// that has all acknowledged writes.
+    /// Two conditions must hold for each set of keys whose replicas change. All newly added replicas have their data,
+    /// and so does a majority of the replicas in the next ring. Every majority in the next ring then includes a replica
+    /// with all acknowledged writes.
     pub fn may_replace_ring(&self, is_complete: impl Fn(NodeId) -> bool) -> bool {
         let vnodes = 0..self.ring.bits().count();
         let groups = vnodes
@@ -250,15 +252,14 @@ impl ClusterView {
         placement.place(self.me).is_some_and(|me| placement.ring.has(me))
     }
 
-    /// True if this node is a replica of `group` in the next ring, and the group's replicas differ between the two
-    /// rings.
+    /// True if the ring change in progress alters the replicas of `group`, and this node is one of them afterwards.
     pub(crate) fn is_to_change(&self, group: ReplicaGroup) -> bool {
         let placement @ Placement { ring, next, .. } = self.placement(group);
         ring != next && placement.place(self.me).is_some_and(|me| next.has(me))
     }
 
-    /// True if a deleted or expired object is older than the tombstone purge horizon, and so counts as absent. `purge_at`
-    /// is the time from which the object may be purged, or 0 if it must be kept.
+    /// True if a deleted or expired object counts as absent, because the cluster has agreed that tombstones of its age
+    /// may be purged. `purge_at` is the object's earliest purge time, or 0 if it must be kept.
     #[inline]
     pub fn is_gone(&self, purge_at: Hlc) -> bool {
         let Sweeps { latest, horizon, .. } = self.sweeps;

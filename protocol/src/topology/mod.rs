@@ -65,8 +65,8 @@ pub struct Topology {
     pub members: Vec<Member>,
     /// The index in `members` of the owner of each vnode.
     pub owners: Vec<u16>,
-    /// The target of the ring change in progress, with the rings that will replace the current one. `None` unless keys
-    /// are moving.
+    /// The ring change in progress, including the sequence of rings that it passes through. `None` unless keys are
+    /// moving between nodes.
     pub next: Option<Goal>,
     /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
@@ -75,8 +75,8 @@ pub struct Topology {
     /// The names of dropped keyspaces. A name stays here until all members have removed that keyspace's keys.
     pub dropped: Vec<String>,
     pub sweeps: Sweeps,
-    /// The users and their rights. They stay at the default value unless the members have TLS keys, because passwords
-    /// and rights are sent only over TLS.
+    /// The users and their access rights. This field keeps its default value in a cluster without TLS, because
+    /// passwords and rights are sent only over TLS.
     pub access: Access,
     pub backups: Option<BackupSchedule>,
 }
@@ -85,8 +85,8 @@ pub struct Topology {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LostDisk {
     pub disk: u64,
-    /// True if the lost directory's copies no longer count towards quorums. Keys with too few copies left are then
-    /// served from the remaining copies.
+    /// True if quorums ignore the replicas on the lost directory. A key is then served by its surviving replicas, even
+    /// if they are too few for a normal quorum.
     pub is_written_off: bool,
 }
 
@@ -99,8 +99,8 @@ const HAS_KEYS: u8 = 0x80;
 /// not know this flag.
 const HAS_BACKUPS: u8 = 0x40;
 
-/// Encoded as all fields in order. If the members have TLS keys, these follow in member order, and then the access
-/// settings. The backup schedule comes last.
+/// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member
+/// order, and then the access settings. The backup schedule comes last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
@@ -166,9 +166,8 @@ impl Member {
 }
 
 impl Topology {
-    /// Creates the topology of a new cluster. If `cluster_id` is 0, it is derived from the other arguments, so that
-    /// members that create the cluster concurrently get the same ID. `access` applies only if all members have TLS
-    /// keys.
+    /// Creates the topology of a new cluster. If `cluster_id` is 0, the ID is derived from the other arguments. Members
+    /// that create the cluster concurrently thus get the same ID. `access` is ignored unless all members have TLS keys.
     ///
     /// # Errors
     /// The members do not form a valid ring.
@@ -231,8 +230,8 @@ impl Topology {
         Ok(ClusterView { epoch, cluster_id, me, ring, next, keyspaces, written_off, dropped, sweeps, access })
     }
 
-    /// Returns the record of the loss if the member's current data directory was declared lost. Returns `None` once the
-    /// member has a new directory.
+    /// Returns the member's entry in the list of lost data directories, if its current directory was declared lost.
+    /// Returns `None` once the member has a new directory.
     pub fn lost(&self, member: &Member) -> Option<&LostDisk> {
         self.lost.iter().find(|lost| lost.disk == member.disk)
     }
@@ -247,12 +246,13 @@ impl Topology {
         self.member(node).is_none() || self.lost.iter().any(|lost| lost.disk == disk)
     }
 
-    /// True if the members have node keys, which means that the links between them use TLS.
+    /// True if the members have TLS keys, which means that the connections between them use TLS.
     pub fn has_keys(&self) -> bool {
         self.members.iter().any(|member| member.key.is_some())
     }
 
-    /// A copy of the topology without users and authorities, for a node that was removed from the cluster.
+    /// Returns a copy of the topology without its users and certificate authorities. The copy is safe to send to a node
+    /// that was removed from the cluster.
     #[must_use]
     pub fn without_secrets(&self) -> Topology {
         if is_planted(Planted::SecretsTold) {
@@ -270,10 +270,11 @@ impl Topology {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// Returns the *keepers*: the members that vote on topology changes. A majority of the keepers decides the next
-    /// epoch. The keepers are the longest-standing members that own keys, from different racks as far as possible.
-    /// There is one keeper in a cluster of up to two members, five in a cluster with at least five racks, and three
-    /// otherwise.
+    /// Returns the *keepers*: the members that vote on topology changes. Each change needs a majority of them.
+    ///
+    /// The keepers are the longest-standing members that store data, chosen from different racks where possible. A
+    /// cluster of up to two members has one keeper. A cluster with at least five racks has five, and any other has
+    /// three.
     pub fn keepers(&self) -> Vec<NodeId> {
         let mut members: Vec<&Member> = self.present().filter(|member| 0 < member.weight).collect();
         if members.is_empty() {

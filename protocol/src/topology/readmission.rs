@@ -1,10 +1,10 @@
-//! Readmission: restores the votes of members that run on copied data directories. It is needed when most keepers (the
-//! members that vote on topology changes) run on such copies.
+//! Readmission: gives members their vote on topology changes back after their data directories were copied. It is
+//! needed when most keepers (voting members) run on such copies.
 //!
-//! A directory that was copied, restored or moved to another disk gets a new ID. It has no vote until a topology
-//! records that ID, because the original may have made later Paxos promises. If most keepers lose their vote at the
-//! same time, too few are left to decide such a topology. Instead, a majority of the members, including a majority of
-//! the keepers, decides one that records all the new IDs.
+//! A directory that was copied, restored or moved to another disk gets a new ID. Its member cannot vote until a
+//! topology change records that ID, because the original directory may hold later Paxos promises. If most keepers lose
+//! their vote at the same time, too few are left to agree on that change. Readmission instead records all the new IDs
+//! in one special change. This change needs a majority of all members, including a majority of the keepers.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,12 @@ use super::{ChangeError, Topology};
 use crate::limits::READMISSION_EPOCHS;
 use crate::node::NodeId;
 
-/// The bits of a data directory's ID in which copies differ from the original.
+/// Mask for the bits of a data directory's ID that are randomised when the directory is copied. The other bits stay the
+/// same, so that copies can be recognised.
 const COPY_BITS: u64 = u32::MAX as u64;
 
-/// Derives the ID for a copy of the data directory `original` from the random number `drawn`.
+/// Returns the ID for a copy of a data directory. It is the `original` ID with its low 32 bits taken from the random
+/// number `drawn`.
 pub(super) fn number_of_copy(original: u64, drawn: u64) -> u64 {
     original & !COPY_BITS | drawn & COPY_BITS
 }
@@ -25,18 +27,18 @@ pub(super) fn is_copy(disk: u64, other: u64) -> bool {
     disk != other && disk & !COPY_BITS == other & !COPY_BITS
 }
 
-/// Returns the epoch number for the topology change that restores the voting rights of members with copied data
-/// directories. `known` is the latest epoch.
+/// Returns the topology epoch for a readmission, the change that lets members vote again after their data directories
+/// were copied. It is the first multiple of `READMISSION_EPOCHS` above `known`, the latest epoch.
 pub(super) fn readmission_epoch(known: u64) -> u64 {
     (known / READMISSION_EPOCHS + 1) * READMISSION_EPOCHS
 }
 
 impl Topology {
-    /// Returns the copied data directories whose members should get their voting rights back. Each pair holds the ID
-    /// that the topology records, and the directory's current ID. `disk` returns a node's current directory ID, or
-    /// `None` if the node does not answer.
+    /// Finds the members that lost their vote on topology changes because they run on a copied data directory. Returns
+    /// the recorded and the current directory ID of each. `disk` returns a node's current directory ID, or `None` if
+    /// the node does not answer.
     ///
-    /// Returns `None` if too few members answer. Also returns `None` if most regular voters (keepers) can still vote,
+    /// Returns `None` if too few members answer. Also returns `None` if most keepers (voting members) can still vote,
     /// because a normal topology change is then enough.
     pub fn copies_to_readmit(&self, disk: impl Fn(NodeId) -> Option<u64>) -> Option<Vec<(u64, u64)>> {
         let there: BTreeMap<NodeId, (u64, u64)> =
@@ -52,9 +54,8 @@ impl Topology {
         (is_needed && is_possible).then(|| copies.collect())
     }
 
-    /// Restores the voting rights of members with copied data directories, by recording the directories' current IDs.
-    /// Directories that were declared lost are skipped. The topology advances to the next epoch reserved for such a
-    /// change.
+    /// Records the current IDs of copied data directories, so that their members can vote on topology changes again.
+    /// Directories that were declared lost are skipped. The epoch jumps to the next multiple of `READMISSION_EPOCHS`.
     pub(super) fn readmit(&mut self, copies: &[(u64, u64)]) -> Result<(), ChangeError> {
         let before = self.epoch - 1;
         let mut is_news = false;

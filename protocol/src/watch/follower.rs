@@ -1,8 +1,8 @@
 //! The client side of a watch, as a state machine without I/O or clock.
 //!
-//! The follower keeps one `CHANGES` request open at each shard that replicates some of its keys. This sequence of
-//! requests is a *stream*. When a replica reports an unknown digest for a key, the follower reads the key at that
-//! replica, and turns the result into an event. The `key` module holds the state of one key.
+//! The client keeps one `CHANGES` request (a long poll) open at each shard that replicates a watched key. The
+//! successive requests to one shard form a *stream*. When a replica reports a digest that the client has not seen, the
+//! client reads the key at that replica and emits an event. The `key` module holds the state of one key.
 
 mod key;
 #[cfg(test)]
@@ -32,7 +32,8 @@ use key::WatchedKey;
 pub struct Follower {
     /// How long a shard may hold each `CHANGES` request open while it waits for a change.
     wait: Duration,
-    /// How long a key may lack a working majority of replicas before the follower emits [`FollowerEvent::Stalled`].
+    /// How long a key may go without a reachable majority of its replicas before the watch emits
+    /// [`FollowerEvent::Stalled`].
     patience: Duration,
     /// The topology epoch passed to the last call of [`Follower::route`].
     epoch: u64,
@@ -42,15 +43,15 @@ pub struct Follower {
     reads: BTreeMap<FollowerRequestId, (ObjectKey, PeerShard)>,
     last_id: FollowerRequestId,
     events: VecDeque<FollowerEvent>,
-    /// The time in the last [`FollowerEvent::Current`].
+    /// The time that the last [`FollowerEvent::Current`] reported: the watch was up to date as of then.
     current: Option<Instant>,
-    /// When the last [`FollowerEvent::Stalled`] was queued.
+    /// When the watch last reported that it is stalled, with [`FollowerEvent::Stalled`].
     stalled_at: Option<Instant>,
 }
 
 type Streams = BTreeMap<PeerShard, Stream>;
 
-/// The state of the successive `CHANGES` requests to one shard.
+/// A watch's long-polling state for one shard, which receives one `CHANGES` request after another.
 #[derive(Debug, Default)]
 struct Stream {
     /// The watched keys that this shard replicates. The list is sorted and never empty.
@@ -58,8 +59,8 @@ struct Stream {
     position: Bytes,
     /// The request in progress, and when it was sent.
     asked: Option<(FollowerRequestId, Instant)>,
-    /// The topology epoch of the shard's last reply, and the time at which the corresponding request was sent. `None`
-    /// while a ring change is moving the watched keys.
+    /// The topology epoch in the shard's last reply, and the time at which the client sent that request. `None` while a
+    /// ring change is moving the watched keys.
     answered: Option<(u64, Instant)>,
     failures: Option<Failures>,
 }
@@ -68,17 +69,17 @@ struct Stream {
 pub enum FollowerEvent {
     /// The initial or a changed state of a watched key. `asked_at` is the start time of the read that returned it.
     Key { key: ObjectKey, answer: DataAnswer, asked_at: Instant },
-    /// The watch is up to date as of this time: the events so far cover all writes that a strict majority acknowledged
-    /// before it.
+    /// The watch is up to date as of this time. The events so far include every write that a majority of its replicas,
+    /// excluding fallback nodes, acknowledged before then.
     Current(Instant),
-    /// Requests are failing at so many replicas of some key that no majority is left. `node` is one of these replicas.
-    /// The follower keeps retrying.
+    /// The watch cannot advance, because no majority of some key's replicas is answering. `node` is one of the failing
+    /// replicas. The client keeps retrying.
     Stalled { node: NodeId },
 }
 
 impl Follower {
-    /// Creates the client side of a watch, with no keys yet. While no key changes, each shard sends an empty reply
-    /// every `wait`.
+    /// Creates the client side of a watch, with no keys yet. `wait` is the long-poll timeout, after which a shard sends
+    /// an empty reply if no key has changed.
     pub fn new(wait: Duration, patience: Duration) -> Follower {
         Follower {
             wait,
@@ -110,9 +111,9 @@ impl Follower {
         self.keys.get_mut(key).into_iter().for_each(|watched| watched.repeat(self.last_id));
     }
 
-    /// Assigns the watched keys to their replicas in the topology of `epoch`. `copies` is the keyspace's replication
-    /// factor, and `shards` returns a node's number of shards. If a shard's set of watched keys is unchanged, the
-    /// requests to it continue where they left off.
+    /// Assigns the watched keys to the shards that replicate them in `ring`, whose topology version is `epoch`.
+    /// `copies` is the keyspace's replication factor, and `shards` returns a node's number of shards. A shard whose
+    /// watched keys are unchanged keeps its resume position.
     pub fn route(&mut self, epoch: u64, ring: &Ring, copies: u8, shards: impl Fn(NodeId) -> NonZeroU16) {
         let mut streams = Streams::new();
         for (key, watched) in &mut self.keys {
@@ -232,9 +233,8 @@ impl Following for Follower {
     }
 }
 
-/// Marks the `CHANGES` request `id` as finished. Returns the shard that received the request, that shard's `Stream`,
-/// and the time at which the request was sent. Returns `None` if no stream waits for this request, because its stream
-/// was replaced.
+/// Marks the `CHANGES` request `id` as finished. Returns the shard that it was sent to, the polling state for that
+/// shard, and the send time. Returns `None` if the request is obsolete, because that polling state has been replaced.
 fn end_request(streams: &mut Streams, id: FollowerRequestId) -> Option<(PeerShard, &mut Stream, Instant)> {
     streams.iter_mut().find_map(|(replica, stream)| {
         let (_, asked_at) = stream.asked.take_if(|(asked, _)| *asked == id)?;

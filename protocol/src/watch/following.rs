@@ -9,12 +9,11 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::ring::ObjectKey;
 
-/// The interface of a follower (the client-side state machine of a watch or feed) to its driver, the code that does the
-/// I/O.
+/// The interface through which I/O code drives the client-side state machine of a watch or change feed.
 ///
-/// The driver sends the requests that [`Following::take_requests`] returns, and reports one reply or failure for each.
-/// It asks for more requests after each report, after a new topology, and at [`Following::next_wake`]. It must take all
-/// pending events before it asks, which bounds the event queue.
+/// The caller sends the requests that [`Following::take_requests`] returns, and reports one reply or failure for each.
+/// It asks for more requests after each such report, after a topology change, and at [`Following::next_wake`]. It must
+/// consume all pending events before it asks, which bounds the event queue.
 pub trait Following {
     /// Sets how long a shard may hold future `CHANGES` requests open while it waits for a change.
     fn set_wait(&mut self, wait: Duration);
@@ -29,7 +28,8 @@ pub trait Following {
     /// Handles the reply to a [`FollowerQuery::Changes`].
     fn on_changes(&mut self, id: FollowerRequestId, reply: &ChangesReply);
 
-    /// Handles the reply to a [`FollowerQuery::Read`]. Returns true if it is accepted as the key's state.
+    /// Handles the reply to a [`FollowerQuery::Read`]. Returns true if the reply becomes the key's known state, and
+    /// false if it is discarded.
     fn on_read(&mut self, id: FollowerRequestId, read: WatchedAnswer, now: Instant) -> bool;
 
     /// Handles a request that was refused or got no reply. The driver should refresh its topology.
@@ -61,13 +61,13 @@ pub enum FollowerQuery {
 pub enum FollowerFailure {
     /// A failure that may clear up without intervention, such as a lost connection.
     Transient,
-    /// The node rejects the watch, for example because it runs too old a version. The client reports the watch as
-    /// stalled without the usual delay.
+    /// A failure that is likely to persist, such as a node whose version is too old for watches. The client skips the
+    /// usual grace period before it reports the watch as stalled.
     Lasting,
 }
 
-/// The backoff state after consecutive failures, either of the `CHANGES` requests to one shard or of the reads of one
-/// key at one replica.
+/// The backoff state after consecutive failed requests. It tracks either the `CHANGES` requests to one shard, or key
+/// reads at one replica.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failures {
     pub(super) count: u32,
@@ -85,8 +85,8 @@ impl Failures {
         Failures { count: count.saturating_add(1), since, retry_at: now + backoff, is_lasting }
     }
 
-    /// True if the replica counts as down, because the failure is lasting or failures have continued for `patience`. A
-    /// watch or feed is reported as stalled if too many replicas are down.
+    /// True if the replica counts as down. That is immediately the case after a `Lasting` failure, and otherwise once
+    /// requests have failed for `patience`. A watch or feed is reported as stalled if too many replicas are down.
     pub(super) fn is_down(&self, patience: Duration, now: Instant) -> bool {
         self.is_lasting || self.since + patience <= now
     }

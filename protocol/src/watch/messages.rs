@@ -13,10 +13,10 @@ use crate::ticket::Origin;
 use crate::wire::DataAnswer;
 use crate::wire::reply::Refusal;
 
-/// A request for notifications from one shard.
+/// A `CHANGES` request: a long poll that asks one shard which keys have changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangesQuery<Filter = ChangesFilter> {
-    /// The epoch of the topology by which the client has chosen the shard.
+    /// The topology version that the client used to choose the shard.
     pub epoch: u64,
     /// How long the shard waits for a change before it sends an empty reply.
     pub wait: Duration,
@@ -33,28 +33,30 @@ pub enum ChangesFilter {
     Feed(Box<FeedFilter>),
 }
 
-/// A [`ChangesQuery`] together with its requester. The shard that holds the client's connection passes it to its own
-/// protocol state machine.
+/// A [`ChangesQuery`] together with the identity of its sender. It is served by the shard that holds the client's
+/// connection.
 #[derive(Clone, Debug)]
 pub struct ChangesRequest<Filter = ChangesFilter> {
-    /// Identifies the requester; returned with [`crate::Effect::Changes`].
+    /// The return address of the request. The shard passes it back unchanged with the reply, in
+    /// [`crate::Effect::Changes`].
     pub origin: Origin,
     pub principal: Principal,
     pub query: ChangesQuery<Filter>,
 }
 
-/// The reply to a [`ChangesQuery`]: the keys that may have changed on the shard since the reply from which the query
-/// resumes.
+/// The reply to a [`ChangesQuery`]. It lists the keys that may have changed on the shard since the query's resume
+/// position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangesReply {
     pub epoch: u64,
-    /// True if a ring change is moving one of the requested keys to other replicas. For a feed, true if any ring change
-    /// is in progress.
+    /// True if a ring change is moving one of the watched keys to other replicas. In a reply to a change feed, true if
+    /// any ring change is in progress.
     pub is_moving: bool,
     /// An opaque token to send with the next request, so that the shard resumes after this reply.
     pub position: Bytes,
     pub notifications: Vec<Notification>,
-    /// The feed's status and watermark. `None` unless the request came from a feed.
+    /// The change feed's status, and the time up to which the shard has reported its changes. `None` in a reply to a
+    /// watch of individual keys.
     pub feed: Option<FeedProgress>,
 }
 
@@ -84,8 +86,7 @@ pub struct StateIdentity {
     pub digest: u64,
     /// The digest of the live values and their versions; 0 if there are none.
     pub live_digest: u64,
-    /// The latest expiry time among the values that the node omitted from its answer because they had expired. 0 means
-    /// that it omitted none.
+    /// If the node left expired values out of its answer, the latest of their expiry times. Otherwise 0.
     pub expired_until: Hlc,
     /// The time until the first live value expires, by the node's clock; zero if none expires.
     pub expires_in: Duration,
@@ -112,7 +113,7 @@ impl<Filter> ChangesRequest<Filter> {
 }
 
 impl Notification {
-    /// The memory, in bytes, that a change feed's client needs for a notification of `key`.
+    /// Returns the memory, in bytes, that one notification for `key` takes in the client of a change feed.
     pub fn cost(key: &[u8]) -> usize {
         FEED_NOTIFICATION_BYTES + key.len()
     }

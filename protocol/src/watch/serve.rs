@@ -1,21 +1,22 @@
-//! Serves the `CHANGES` requests for single keys at one shard.
+//! The server side of key watches: serves one shard's `CHANGES` requests (long polls) for individual keys.
 //!
 //! ```text
 //! begin ──no key was written since the position──► waiting ──a key is written, or the wait ends──► replied
 //!   │ ╲──some were, or the position is invalid──► listing: these keys are loaded in turn ────────► replied
 //!   ╰──no right, not a replica, wounded, stopping, too many──► refused
 //! ```
-//! A request carries a position: the point in the shard's recent writes that the previous reply has reached. If no
+//! A request carries a position in the shard's buffer of recent writes, at which the previous reply ended. If no
 //! watched key was written since, the request waits for such a write or for its deadline. Otherwise the written keys
-//! are loaded and reported, or all keys if the position is invalid. A request is refused if the client lacks the access
-//! right, or if this node is not a replica. It is also refused if the shard has lost data (is wounded), is stopping or
-//! has too many requests.
+//! are loaded and reported. If the position is invalid, all watched keys are reported.
 //!
-//! A view change, a data loss or a bulk import invalidates all positions, and restarts each request in progress.
+//! A request is refused if the client lacks read permission, or if this node is not a replica. It is also refused if
+//! the shard has lost data (is wounded), is stopping or has too many requests.
 //!
-//! These requests are kept outside the shard's table of operations, so that thousands of watches of one key take no
-//! capacity from its writers. A reply does not wait until the log is durable. The client's subsequent `WATCH_GET` does
-//! wait for that.
+//! A topology change, a data loss or a bulk import invalidates all positions, and restarts each request in progress.
+//!
+//! These requests do not count towards the shard's limit on operations in progress. So thousands of watches on one key
+//! cannot crowd out its writers. A reply does not wait until the log is durable. The client's subsequent `WATCH_GET`
+//! does wait for that.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -42,7 +43,7 @@ use crate::wire::reply::Refusal;
 /// The digest reported for a local copy that cannot be read. It matches no real state, so the watching client tries to
 /// read the key.
 const DIGEST_UNREADABLE: u64 = u64::MAX;
-/// The number of steps into which a watch's wait time is divided. The watch's deadline is rounded down to a whole step.
+/// The granularity of long-poll deadlines: each is rounded down to a multiple of the wait time divided by this number.
 /// Many watches then time out together, and their empty replies share one network write.
 const WAIT_STEPS: u64 = 16;
 
@@ -61,7 +62,8 @@ pub(crate) struct Watches {
     waiting: BTreeSet<(Token, u32)>,
     /// The deadlines of the waiting requests, each with the request's slot in `requests`.
     wait_ends: BTreeSet<(Instant, u32)>,
-    /// The waiting requests whose keys were written during the current event.
+    /// The waiting requests for which a watched key was just written. They are answered when the shard has finished
+    /// handling its current event.
     notified: Vec<Ticket>,
     /// The requests that need to load a key from the store, and are waiting because at most [`WATCH_LOADS_MAX`] loads
     /// run concurrently.
@@ -80,9 +82,9 @@ struct OpenRequest {
 
 #[derive(Debug)]
 enum RequestStage {
-    /// The request is loading keys from the store to report their digests. `left` holds the indexes of the keys still
-    /// to load, in reverse order. `position` is the end of the shard's buffer of recent writes, taken before the first
-    /// load.
+    /// The request is loading its keys from the store, in order to report their digests. `left` holds the indexes of
+    /// the remaining keys, in reverse order. `position` is the resume position for the reply: the end of the buffer of
+    /// recent writes before loading began.
     Listing {
         left: Vec<usize>,
         position: Bytes,
@@ -191,8 +193,8 @@ pub(crate) fn begin(mut request: KeysRequest, operations: &mut InFlight, cx: &mu
     begin_loads(operations, cx);
 }
 
-/// Checks that this shard can serve all keys of the request. Returns `Ok(true)` if a ring change is moving any of the
-/// keys to other replicas.
+/// Checks that this shard can serve all keys of a watch request. Returns `Ok(true)` if a ring change is moving any of
+/// the keys to other replicas, and `Ok(false)` otherwise.
 fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreState) -> Result<bool, Refusal> {
     let keyspace = query.filter.first().ok_or(Refusal::BadRequest)?.keyspace();
     if state.is_stopping {
@@ -219,8 +221,8 @@ fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreStat
     })
 }
 
-/// Returns the indexes of the sorted `keys` that were written after `position` in `tail`, the buffer of recent writes.
-/// Returns `None` if the position is invalid.
+/// Finds which of the sorted `keys` were written after `position`, and returns their indexes. `tail` is the shard's
+/// buffer of recent writes. Returns `None` if the position is invalid.
 fn written_since(tail: &Tail, position: &[u8], keys: &[ObjectKey]) -> Option<Vec<usize>> {
     let written = tail.since(position)?.filter_map(|token| keys.binary_search_by_key(&token, ObjectKey::token).ok());
     Some(written.collect::<BTreeSet<usize>>().into_iter().collect())
@@ -255,8 +257,8 @@ fn begin_loads(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles a key that the store has loaded for a watch request. `ticket` identifies the load. Replies to the request if
-/// it has no more keys to load.
+/// Handles the result of loading one key from the store for a watch request. `ticket` is the ID of the load. Sends the
+/// reply to the client if this was the request's last key.
 pub(crate) fn loaded(ticket: Ticket, found: &LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::WatchLoad(request)) = operations.remove(ticket) else { return };
     cx.state.watches.loads -= 1;
@@ -287,8 +289,8 @@ pub(crate) fn end_waits(cx: &mut Context<'_>) {
     }
 }
 
-/// Restarts the watch requests in progress, which also rechecks their access rights. It also invalidates the resume
-/// positions that earlier replies have given to clients.
+/// Invalidates all resume positions that clients hold, and restarts the watch requests in progress. Restarting a
+/// request rechecks its access rights.
 pub(crate) fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
     let watches = &mut cx.state.watches;
     watches.tail.reset();
@@ -322,7 +324,8 @@ fn reply(ticket: Ticket, cx: &mut Context<'_>) {
 }
 
 impl OpenRequest {
-    /// Returns the next key to load from the store, if this watch request is loading its keys to report their digests.
+    /// Returns the next key that this watch request must load from the store. Returns `None` if it is not loading keys,
+    /// or has loaded them all.
     fn next_key(&self) -> Option<&ObjectKey> {
         let RequestStage::Listing { left, .. } = &self.stage else { return None };
         Some(&self.request.query.filter[*left.last()?])

@@ -13,14 +13,15 @@ use crate::register::RegisterRecord;
 use crate::ring::ObjectKey;
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 
-/// Returns the digest that identifies a stored object in watch notifications. A register's digest depends only on its
-/// accepted Paxos ballot. The promised ballot is left out, because it can differ between replicas that hold the same
-/// value.
+/// Returns the digest by which watch notifications identify a stored object. For a register (a linearizable key), it
+/// covers only the accepted Paxos ballot. The promised ballot is left out, because it can differ between replicas that
+/// hold the same value.
 pub(crate) fn digest(object: &EncodedObject) -> u64 {
     RegisterRecord::of(object).map_or_else(|| object.digest(), |record| ballot_digest(record.accepted))
 }
 
-/// Builds the reply to a `WATCH_GET` from the versions in `stored`, which a majority of the replicas holds.
+/// Builds the reply to a `WATCH_GET` from the object `stored`. A majority of the key's replicas must hold that object's
+/// versions.
 pub(crate) fn reply_of_versions(
     key: &ObjectKey,
     stored: Option<EncodedObject>,
@@ -51,9 +52,9 @@ pub(crate) fn reply_of_versions(
     DataReply::Watched { identity, reply: Box::new(reply) }
 }
 
-/// Turns the `reply` to a register get into a reply to `WATCH_GET`, by adding the digests of `record`. The reply never
-/// omits a value as expired by the local clock, because a register's value expires only when the replicas agree on its
-/// expiry.
+/// Builds the `WATCH_GET` reply for a register (a linearizable key) from the `reply` to a normal get and the digests of
+/// `record`. The local clock is not used to hide an expired value. A register's value expires only when the replicas
+/// agree that it has.
 pub(crate) fn reply_of_register(record: &RegisterRecord, reply: DataReply, wall: Hlc) -> DataReply {
     let version = ballot_digest(record.written) ^ record.expires_at.unwrap_or_default().0;
     let identity = StateIdentity {

@@ -1,8 +1,8 @@
-//! The *tail*: a buffer with the tokens of a shard's latest writes. It shows what was written between a reply to a
-//! watch and the client's next request.
+//! The *tail*: a buffer of a shard's recent writes, which stores the token (hash) of each written key. It tells a watch
+//! which keys were written between one reply and the client's next request.
 //!
-//! A position consists of the tail's generation and the number of writes in that generation. A new generation begins
-//! whenever stored objects may have changed without a recorded write. It invalidates all earlier positions.
+//! A position in the buffer consists of a generation number and a count of writes. The generation changes whenever
+//! stored objects may have changed without a recorded write. That invalidates all earlier positions.
 
 use std::collections::VecDeque;
 
@@ -24,8 +24,8 @@ impl Tail {
     /// Creates an empty buffer of recent writes. `salt` must differ between process starts, so that positions from
     /// before a restart are invalid.
     pub(super) fn new(salt: u64) -> Tail {
-        // Hash the salt, because salts may be close together and the generations of two process starts must not
-        // overlap.
+        // Generations count up from this value, and must not repeat after a restart. Hash the salt, because the salts
+        // of two process starts may be close together.
         Tail { generation: xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes()), dropped: 0, tokens: VecDeque::new() }
     }
 

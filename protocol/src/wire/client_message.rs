@@ -1,11 +1,11 @@
-//! Encodes and decodes the requests of clients.
+//! Encodes and decodes client requests.
 //!
 //! Invalid bytes cause a [`DecodeError`], after which the stream cannot be decoded any further. A well-formed message
-//! with an impossible request, such as an empty key or an oversized value, becomes [`Decoded::Refused`] or a refused
-//! item of a batch. In that case the connection stays open.
+//! may still hold an invalid request, such as an empty key or an oversized value. It becomes [`Decoded::Refused`] or a
+//! refused batch item, and the connection stays open.
 //!
-//! A request holds its keyspace name and key next to each other, which is called the routed form of the key. The key's
-//! token can therefore be computed from the read buffer without a copy.
+//! A request stores the keyspace name and the key contiguously; this is called the *routed* key. The key's token can
+//! therefore be computed from the read buffer without a copy.
 
 use bytes::Bytes;
 

@@ -207,12 +207,12 @@ pub enum DataAnswer {
     /// The put or delete is durable.
     Stored {
         receipt: Receipt,
-        /// The causal context: the versions that the coordinating replica has seen. Empty if a batch's reply had no
-        /// space for it.
+        /// The causal context: the versions that the coordinating replica has seen. Empty if this answer is part of a
+        /// batch reply that had no space left for the context.
         context: Bytes,
-        /// The number of live versions of the key. If there is more than one, `context` covers versions that the writer
-        /// may not have seen. A put with that context would replace those versions, so the client should first get and
-        /// merge them.
+        /// The number of live versions (siblings) of the key. If there are several, the client should get and merge
+        /// them before its next put. A put with the returned `context` would overwrite versions that the client may not
+        /// have seen.
         versions: u16,
     },
     /// The change was applied to the register, exactly once.

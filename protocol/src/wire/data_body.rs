@@ -21,8 +21,8 @@ pub(super) fn options_bytes(options: &RequestOptions) -> usize {
     if options.ttl.is_some() { 16 } else { 8 }
 }
 
-/// The size in bytes of the prefix of a routed key (a keyspace name followed by a key). The prefix holds the length of
-/// the keyspace name.
+/// The size in bytes of the length prefix in an encoded key. The encoding consists of the keyspace name's length, the
+/// keyspace name, and the key.
 const ROUTED_PREFIX_BYTES: usize = 2;
 
 /// One decoded item of a data request or batch: either a valid request, or the reason why it is refused.
@@ -55,8 +55,8 @@ pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions,
     Ok(options.ok_or(Refusal::BadQuorum))
 }
 
-/// Returns the byte strings of a request item, and how many there are. Every item has a routed key (keyspace and key).
-/// A put or delete adds a context, and a put also adds a value.
+/// Returns the byte strings that a request encodes for its key, and their count. The first is always the key with its
+/// keyspace prefix. A put or delete adds a causal context, and a put also adds a value.
 fn runs(request: &DataRequest) -> ([&[u8]; 3], usize) {
     let routed = request.key().routed();
     match request {
@@ -112,9 +112,9 @@ pub(super) fn read_item(reader: &mut Reader, kind: BatchKind, options: RequestOp
     Ok(key.and_then(|key| request_of(kind, key, options, context, value)))
 }
 
-/// Reads a routed key (keyspace length, keyspace, key). A keyspace name that extends past the end of the routed key is
-/// a decoding error. A name of invalid length, an empty key or an oversized key is not a decoding error, and yields a
-/// refusal of the request instead.
+/// Reads a key with its keyspace prefix: name length, keyspace name, key. Returns a decoding error if the name is
+/// longer than the remaining bytes. Returns a refusal if the name's length is invalid, or if the key is empty or too
+/// long.
 fn read_key(reader: &mut Reader, routed_bytes: usize) -> Result<Result<ObjectKey, Refusal>, DecodeError> {
     let routed = reader.bytes(routed_bytes, "routed key")?;
     let Some(prefix) = routed.first_chunk::<ROUTED_PREFIX_BYTES>() else {

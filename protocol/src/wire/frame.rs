@@ -166,8 +166,8 @@ impl FrameStart {
         self.finish_with(out, checksum);
     }
 
-    /// Like `finish`, for a frame that ends with a value of `value_bytes` bytes. `kept` caches the value's checksum; 0
-    /// means that it has not been computed yet.
+    /// Like `finish`, but avoids checksumming the same value repeatedly. The frame must end with a value of
+    /// `value_bytes` bytes. `kept` caches that value's checksum, and is 0 until it is computed.
     pub(super) fn finish_with_value(self, out: &mut [u8], value_bytes: usize, kept: &AtomicU32) {
         if !(KEPT_BYTES_MIN..=KEPT_BYTES_MAX).contains(&value_bytes) {
             return self.finish(out);

@@ -33,8 +33,8 @@ impl<'a> GetFrame<'a> {
         let (header, crc) = Header::read(head).ok()?;
         let bytes = HEADER_BYTES + header.body_bytes as usize;
         let whole = buffer.get(..bytes)?;
-        // The two zero bytes in the pattern are the time-to-live flag, which a get never sets, and a reserved byte. No
-        // frame flags are defined yet.
+        // The pattern requires two zero bytes: the time-to-live flag, which a get never sets, and a reserved byte. The
+        // header's flags must be 0 too, because none are defined.
         let [level, quorum, 0, 0, d0, d1, d2, d3, k0, k1, k2, k3, routed @ ..] = &whole[HEADER_BYTES..] else {
             return None;
         };

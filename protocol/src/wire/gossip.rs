@@ -13,8 +13,8 @@ use crate::trouble::Troubles;
 /// A gossip message. Each part may be empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GossipMessage {
-    /// For each member, in the order of the ring's nodes, the latest version of its state that the sender knows. The
-    /// receiver answers with any newer states.
+    /// The gossip digest: the latest state version that the sender knows for each member. The entries are in the order
+    /// of the ring's node list. The receiver answers with any newer states.
     pub versions: Vec<GossipVersion>,
     pub news: Vec<News>,
     pub wanted: Vec<MemberIndex>,
@@ -34,8 +34,8 @@ pub struct News {
     pub node: NodeId,
     /// The version of the state. A later version replaces an earlier one.
     pub version: GossipVersion,
-    /// A lower bound for the state's age when it was sent. Each node that forwards the state adds the time for which it
-    /// held it.
+    /// A lower bound for the age of `state` when this message was sent. Each node that forwards the state adds the time
+    /// for which it has held the state.
     pub age: Duration,
     pub state: NodeState,
 }
@@ -46,7 +46,8 @@ pub struct News {
 pub struct NodeState {
     /// The start time of the node's process, which distinguishes its restarts.
     pub life: u64,
-    /// The ID of the node's data directory, or 0 if it is unknown. The agreed topology may not contain this ID yet.
+    /// The ID of the data directory that the node is running on, or 0 if unknown. The cluster's topology may not have
+    /// recorded this ID yet.
     pub disk: u64,
     /// The epoch of the node's topology.
     pub epoch: u64,
@@ -60,25 +61,26 @@ pub struct NodeState {
     /// The number of virtual nodes in which the node has lost data, and which it does not serve until they are
     /// repaired.
     pub wounded_vnodes: u32,
-    /// The number of pending repair comparisons. A comparison checks one set of keys (those of one virtual node that
-    /// have the same replicas) against one other replica. It is pending if it has not been done since either of the two
-    /// nodes was last unreachable.
+    /// The number of pending anti-entropy comparisons. Each compares one replica group (the keys of a virtual node that
+    /// share their replicas) with one other replica. A comparison becomes pending whenever either of the two nodes has
+    /// been unreachable.
     pub pairs_behind: u32,
     pub hint_bytes: u64,
-    /// The epoch of the node's topology, if the node has received all the data that a ring change in that epoch assigns
-    /// to it. Otherwise 0.
+    /// Tells whether the node has received all the data that the current ring change assigns to it. Holds the node's
+    /// topology epoch if so, and 0 otherwise.
     pub complete: u64,
-    /// The epoch of the node's topology, if the node is ready for the next cluster-wide purge of tombstones (see
-    /// [`crate::topology::sweeps`]). Otherwise 0.
+    /// Tells whether the node is ready for the next cluster-wide round of tombstone expiry (see
+    /// [`crate::topology::sweeps`]). Holds the node's topology epoch if so, and 0 otherwise.
     pub settled: u64,
-    /// The estimated number of the node's objects that wait to be purged, mostly tombstones. It is reported as at least
-    /// 1 while the node serves a change feed.
+    /// The estimated number of objects on the node that wait to be purged, mostly tombstones. A node that serves a
+    /// change feed reports at least 1, so that rounds of tombstone expiry keep running. These rounds limit how much a
+    /// feed resends after a bulk import.
     pub dead_objects: u64,
-    /// The peer shards that this node cannot reach, among those that share virtual nodes with it. At most
-    /// [`GOSSIP_SILENT_MAX`] are listed.
+    /// The shards of other nodes that this node cannot reach. Only shards that share a virtual node with this node are
+    /// listed, and at most [`GOSSIP_SILENT_MAX`] of them.
     pub silent: Vec<PeerShard>,
-    /// The fields added after version 1 of the peer protocol. `None` if the state has arrived only over links of
-    /// version 1.
+    /// The fields added after version 1 of the peer protocol. `None` if this state was received only through version 1,
+    /// which omits them.
     pub details: Option<NodeDetails>,
 }
 
@@ -146,7 +148,7 @@ impl NodeState {
         self.wounded_vnodes = self.wounded_vnodes.saturating_add(part.wounded_vnodes);
         self.pairs_behind = self.pairs_behind.saturating_add(part.pairs_behind);
         self.hint_bytes = self.hint_bytes.saturating_add(part.hint_bytes);
-        // An epoch counts for the node only if all its shards report it.
+        // These two fields hold an epoch only if all shards of the node report the same one. Otherwise they are 0.
         self.complete = if self.complete == part.complete { self.complete } else { 0 };
         self.settled = if self.settled == part.settled { self.settled } else { 0 };
         self.dead_objects = self.dead_objects.saturating_add(part.dead_objects);
@@ -165,7 +167,8 @@ impl NodeState {
         self.details.as_ref().map_or(Troubles::default(), |details| details.troubles)
     }
 
-    /// True if the node has no lost data that awaits repair, and no pending repair comparisons with other replicas.
+    /// True if the node is fully repaired: all lost data is restored, and no comparison with another replica is
+    /// pending.
     pub fn is_whole(&self) -> bool {
         self.wounded_vnodes == 0 && self.pairs_behind == 0
     }

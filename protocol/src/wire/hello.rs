@@ -36,10 +36,9 @@ const MECHANISM_PASSWORD: u8 = 1;
 /// connections as anonymous clients, because the REST server itself counts the anonymous clients that call it.
 pub const REST_CLIENT_NAME: &str = "rondo-rest";
 
-/// The ALPN protocol name with which a client asks a node to present the certificate signed by the cluster's own
-/// certificate authority. The node does so even if the operator has configured another certificate (`tls-cert`).
-/// Members use this name when they connect to each other, because they do not know the authority that signed the
-/// operator's certificate.
+/// The ALPN protocol name that selects a node's certificate from the cluster's own certificate authority. The node
+/// presents that certificate even if the operator has configured another one (`tls-cert`). Members use this name when
+/// they connect to each other, because they cannot verify the operator's certificate.
 pub const CLUSTER_CERTIFICATE_ALPN: &[u8] = b"rondo-cluster-ca";
 
 /// The first message of a client.
@@ -132,8 +131,8 @@ fields!(
 pub struct AdminPort {
     /// The admin port's `host:port`. The host may be a wildcard address.
     pub address: Arc<str>,
-    /// The port on which the node listens for clients. A client compares it with the port to which it has connected. If
-    /// the two differ, a port mapping is in use, and the admin `address` may lead to a different node.
+    /// The port on which the node listens for clients, so that a client can detect port mapping. If the client has
+    /// connected to a different port, the admin `address` may lead to another node.
     pub client_port: u16,
 }
 
@@ -167,8 +166,8 @@ pub struct ServerHello {
 pub struct HelloExtras {
     /// The rondo version that the node runs.
     pub program: String,
-    /// The troubles (health problems) that the other members report by gossip, for a client that cannot ask those
-    /// members itself.
+    /// The health problems that the other members have reported by gossip. They are included for clients that cannot
+    /// reach those members directly.
     pub troubles_of_others: Troubles,
     pub backup: BackupAge,
 }

@@ -60,8 +60,8 @@ pub enum PeerMessage {
         ticket: Ticket,
         answer: FetchAnswer,
     },
-    /// Asks the receiver to coordinate this write, because the sender has no usable copy of the key. In memory, the
-    /// request's deadline is relative to the local shard's clock. On the wire, it is relative to the receiver's clock.
+    /// Asks the receiver to coordinate this write, because the sender has no usable copy of the key. The request's
+    /// deadline uses the local shard's clock, and is converted to the receiver's clock when the message is encoded.
     Forward {
         /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
@@ -107,8 +107,7 @@ pub enum PeerMessage {
     /// Asks a replica for the digests of the given Merkle tree nodes, so that repair can find where two replicas
     /// differ.
     Compare {
-        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
-        /// ID.
+        /// The ID of the sender's repair session. The answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The hash tree nodes to compare, at most [`crate::limits::COMPARE_PARTS_MAX`].
@@ -117,16 +116,16 @@ pub enum PeerMessage {
     Compared {
         /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
-        /// request.
+        /// The state of the answering replica when it began to scan its store. The requester uses it, for example, to
+        /// detect that the replica has lost data during the repair.
         source_state: SourceState,
         /// The digest of each requested hash tree node, in ascending order.
         summaries: Vec<NodeDigest>,
     },
-    /// Asks a replica for the objects that the sender lacks in the token ranges of the given Merkle tree nodes.
+    /// Asks a replica for the objects that the sender is missing. The request covers the token ranges of the given
+    /// Merkle tree nodes.
     Want {
-        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
-        /// ID.
+        /// The ID of the sender's repair session. The answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The requested Merkle tree nodes, each with the hashes of the objects that the sender already has.
@@ -137,24 +136,23 @@ pub enum PeerMessage {
     Objects {
         /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
-        /// request.
+        /// The state of the answering replica when it began to scan its store. The requester uses it, for example, to
+        /// detect that the replica has lost data during the repair.
         source_state: Box<SourceState>,
-        /// The number of requested Merkle tree nodes that this answer may not cover completely. They are the last tree
-        /// nodes in the request, and their token ranges may hold further objects.
+        /// The number of Merkle tree nodes, at the end of the request's list, that are not fully answered. Their token
+        /// ranges may hold further objects.
         left: u16,
         objects: Vec<KeyedObject>,
-        /// The hashes of objects that the requester listed but the answering replica does not have. Hashes are reported
-        /// only for the Merkle tree nodes that this message answers completely.
+        /// The hashes of the objects that only the requester has, out of those that it listed. They are reported only
+        /// for Merkle tree nodes that are fully answered.
         unknown: Vec<u64>,
         /// The log sequence number of each object at the source replica. Empty on links before version 4.
         lsns: Vec<Lsn>,
     },
-    /// Asks a replica for the objects written after a repair cursor (a position in that replica's log). Objects that
-    /// the sender already has are left out.
+    /// Incremental repair: asks a replica for the objects written after a given position in its log. Objects that the
+    /// sender already has are left out.
     WantChanges {
-        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
-        /// ID.
+        /// The ID of the sender's repair session. The answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
         ask: Box<ChangeAsk>,
@@ -162,18 +160,17 @@ pub enum PeerMessage {
     Changes {
         /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The answering replica's state, such as its incarnation, when it began to scan its store for this repair
-        /// request.
+        /// The state of the answering replica when it began to scan its store. The requester uses it, for example, to
+        /// detect that the replica has lost data during the repair.
         source_state: SourceState,
-        /// The writes since the requester's repair cursor (a position in the answering replica's log). `None` means
-        /// that the cursor is no longer valid.
+        /// The writes after the log position that the requester gave. `None` if the answering replica cannot continue
+        /// from that position.
         answer: Box<Option<ChangeAnswer>>,
     },
-    /// Asks a replica for the first page of raw stored records in a token range. Repair uses this to copy data in bulk
-    /// into an empty range.
+    /// Asks a replica for the first page of its objects in a token range, in their on-disk format. Repair uses this to
+    /// bulk-load an empty range.
     WantRecords {
-        /// Identifies the sender's pull (a repair session that fetches data from one replica). The answer repeats this
-        /// ID.
+        /// The ID of the sender's repair session. The answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The token range to read. It is within the virtual node that `group` names.
@@ -182,8 +179,8 @@ pub enum PeerMessage {
     Records {
         /// The ID from the repair request that this message answers.
         ticket: Ticket,
-        /// The answering replica's state, such as its incarnation, when it began to read its store. The state's
-        /// `cursor` field is not sent in this message.
+        /// The state of the answering replica when it began to read its store. The requester uses it, for example, to
+        /// detect that the replica has lost data during the repair. This message omits the state's `cursor` field.
         source_state: SourceState,
         page: Box<RecordPage>,
     },
@@ -199,8 +196,8 @@ pub enum PeerMessage {
     /// Confirms that the sender has fetched the hints that the receiver held for it, and has stored them durably.
     HintsTaken {
         group: ReplicaGroup,
-        /// The sequence number of the last hint that this message confirms. The holder of the hints reported this
-        /// number in its first answer when the hints were fetched.
+        /// The sequence number of the last hint that the sender confirms. The node that holds the hints supplied this
+        /// number in its first answer to the fetch.
         mark: HintMark,
     },
     /// Tells the receiver that the sender could not reach it for a while. The receiver may have missed writes, so it

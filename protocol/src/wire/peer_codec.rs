@@ -69,9 +69,9 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     Ok((stamp, message))
 }
 
-/// Appends the frame of a peer message, with `stamp` as the sender's epoch and clocks. The link's protocol `version`
-/// must support the message. `theirs` is the receiver's clock as reported on this connection; the deadline of a
-/// forwarded request is converted to that clock.
+/// Appends the frame of a peer message. `stamp` holds the sender's topology epoch and clock readings. The connection's
+/// protocol `version` must support the message. If the message forwards a request, its deadline is converted to
+/// `theirs`, the receiver's clock.
 pub fn encode_envelope(
     version: PeerVersion,
     stamp: Stamp,
@@ -96,8 +96,8 @@ pub fn encode_envelope(
     frame.finish(out);
 }
 
-/// Appends the fields that later protocol versions have added to the message, as far as a link of this `version`
-/// carries them.
+/// Appends the message fields that were added in later versions of the peer protocol. Only the fields that `version`
+/// supports are written.
 fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
     match message {
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
@@ -203,8 +203,8 @@ impl Field for DataRequest {
 
     fn read(reader: &mut Reader, what: &'static str) -> Result<DataRequest, DecodeError> {
         let kind = reader.read(what)?;
-        // The sender has already validated the forwarded request, so an invalid one is a protocol error and not a
-        // refusal.
+        // The sender has already validated the forwarded request. So treat an invalid one as a protocol error, instead
+        // of answering it with a refusal.
         let refused =
             |refusal: Refusal| DecodeError::BadValue { what: "forwarded request, error code", found: refusal as u64 };
         let options: RequestOptions = data_body::read_options(reader)?.map_err(refused)?;

@@ -39,8 +39,8 @@ pub struct PeerHello {
     pub name: String,
     pub rack: String,
     pub greeting: PeerGreeting,
-    /// The shard of the called node that the caller wants to reach. If that node has no shard with this index, another
-    /// of its shards answers.
+    /// The node and shard that the caller wants to reach. If the node has no shard with this index, another of its
+    /// shards answers.
     pub target: PeerShard,
 }
 
@@ -60,8 +60,8 @@ pub struct PeerJoin {
     pub cluster: String,
     /// The ID of the cluster whose backup was restored into the data directory; 0 if there is none.
     pub cluster_id: u64,
-    /// The ID of the data directory that the node used as a member, or 0 if there is none. A non-zero ID turns the join
-    /// request into a query: the node only asks whether it is still a member.
+    /// The ID of the node's data directory from an earlier membership, or 0 if it has none. With a non-zero ID the node
+    /// does not ask to join. It only asks whether it is still a member.
     pub former: u64,
     pub member: Member,
 }
@@ -69,7 +69,7 @@ pub struct PeerJoin {
 /// The proof that the sender knows the cluster key. The called node answers a valid proof with its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerProof {
-    /// An HMAC-SHA-256 over the sender's role in the connection and the connection's TLS channel binding.
+    /// An HMAC-SHA-256 over two inputs: the sender's role in the connection, and the TLS channel binding.
     pub proof: [u8; 32],
 }
 
@@ -97,8 +97,8 @@ numbered! {
         /// The caller should try again later. Either the members have not yet agreed to admit the caller, or the
         /// answering node is not yet a member itself.
         NotYet = 7,
-        /// The members do not know the caller's data directory, and the caller has not proved that it knows the cluster
-        /// key.
+        /// The caller is not authenticated. Its data directory is unknown to the cluster, and it has not proved that it
+        /// knows the cluster key (the members' shared secret).
         NoClusterKey = 8,
     }
 }

@@ -12,7 +12,8 @@ numbered! {
         Two = 2,
         /// Adds the address for Redis clients to gossip.
         Three = 3,
-        /// Adds incremental repair from a cursor, and bulk fills of empty ranges with raw stored records.
+        /// Adds incremental repair from a log position, and bulk loading of empty token ranges with objects in their
+        /// on-disk format.
         Four = 4,
     }
 }

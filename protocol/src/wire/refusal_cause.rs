@@ -13,8 +13,7 @@ pub enum Cause {
     Moment,
     /// Replicas are unreachable, or lack data until they are repaired.
     Replicas,
-    /// The cause is a health problem of the refusing node. The variant lists the health problems that can lead to this
-    /// refusal.
+    /// The refusing node is unhealthy. Holds the health problems that can lead to this refusal.
     Node(&'static [Trouble]),
 }
 

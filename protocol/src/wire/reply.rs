@@ -10,11 +10,11 @@ use bytes::Bytes;
 use core::time::Duration;
 use std::sync::Arc;
 
-/// Describes how a request was executed: its coordinator, topology epoch and quorum counts. Part of every reply for a
-/// key.
+/// Describes how a request was executed: its coordinator, the topology version, and how many replicas answered. Every
+/// reply to a request for a key includes one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Receipt {
-    /// The epoch in which the request was executed.
+    /// The topology version under which the request was executed.
     pub epoch: u64,
     pub coordinator: NodeId,
     /// The keyspace's replication factor (N), or the number of nodes if that is smaller.
@@ -32,8 +32,8 @@ fields!(Receipt: epoch, coordinator, replicas, required, answered, strict);
 /// The reply to a request for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataReply {
-    /// A get has found at least one value. The values are the versions in `object` that are not tombstones. The causal
-    /// context for the client is computed from `object` and `token_low`.
+    /// A get has found at least one value. `object` holds the key's versions, which may include tombstones. The
+    /// client's causal context is computed from `object` and `token_low`.
     Found {
         receipt: Receipt,
         /// The low 32 bits of the key's token.
@@ -72,18 +72,19 @@ pub enum DataReply {
         token_low: u32,
         object: EncodedObject,
     },
-    /// The result of a successful `Edit` request, which applies a function to a register (a linearizable key). The
-    /// result is returned to the requester inside the node, and has no wire encoding.
+    /// The result of a successful `Edit` request, which applies a function to a register (a linearizable key). This
+    /// reply is used only inside a node, and has no wire encoding.
     Edited { receipt: Receipt, answer: Bytes },
     /// The result of a `WatchGet` request, which reads a watched key. The inner `reply` is `Found` or `NotFound`.
     Watched { identity: StateIdentity, reply: Box<DataReply> },
-    /// The keys listed from one shard's virtual nodes, which form part of a [`crate::key_list::KeyPage`].
+    /// One shard's contribution to a page of a key listing ([`crate::key_list::KeyPage`]). It holds keys from that
+    /// shard's virtual nodes.
     Keys {
         receipt: Receipt,
         /// The keys, sorted by token.
         keys: Vec<ObjectKey>,
-        /// The ring position at which the key listing continues. In this shard's virtual nodes, all keys before that
-        /// position have been listed.
+        /// The ring position at which the key listing continues. This shard has listed all its keys before that
+        /// position.
         next: KeyCursor,
     },
     /// Keys cannot be listed, because the node `name` runs a version that does not support it.
@@ -155,16 +156,17 @@ numbered! {
         ReplyFull = 16,
         /// The disk is full, and only deletes are accepted. Another node may accept the request.
         DiskFull = 17,
-        /// The node does not know the current epoch yet. Another node may accept the request.
+        /// The node and the sender disagree on the topology, usually because the node has not learned the current
+        /// version yet. Another node may accept the request.
         EpochTooOld = 18,
         /// The node has no space for more hints. Used only between nodes.
         HintsFull = 19,
         /// The keyspace's conflict policy does not support this operation. Registers accept only register changes as
         /// writes, and other keys accept only puts and deletes.
         OtherPolicy = 20,
-        /// The register (a linearizable key) no longer remembers whether an earlier attempt of this change was applied.
-        /// If there was no earlier attempt, the change has had no effect. The client should read the key and send a new
-        /// change.
+        /// The register (a linearizable key) cannot tell whether this change is a retry that it has already applied. It
+        /// remembers only a limited number of changes. If this was the first attempt, the change has had no effect. The
+        /// client should read the key and send a new change.
         NotRemembered = 21,
         /// The time to live is 0, longer than the keyspace allows, or set for a request that writes no value.
         BadTtl = 22,

@@ -71,13 +71,15 @@ pub struct RequestOptions {
     /// The consistency level: R for a get, W for a put or delete.
     pub level: Level,
     pub quorum: QuorumKind,
-    /// The time at which the requester gives up, relative to the clock of the node that currently holds the request.
+    /// The time at which the requester gives up. It is expressed in the clock of the node that currently holds the
+    /// request.
     pub deadline: Deadline,
     /// The time to live of the written value, which must be greater than zero. `None` means the keyspace's default, and
     /// an expiry beyond the year 10889 means that the value never expires. Gets and deletes have no time to live.
     pub ttl: Option<Duration>,
-    /// If true, a single replica may answer a get, even for a register. The answer may be stale or show a change in
-    /// progress, so its context must not be sent with a register change. This option has no wire encoding.
+    /// If true, a single replica may answer a get, even for a register (a linearizable key). The answer may be stale,
+    /// or show a write that is still in progress. Its causal context must therefore not be used to change the register.
+    /// This option has no wire encoding.
     pub takes_any_copy: bool,
 }
 
@@ -88,8 +90,8 @@ pub enum DataRequest {
         key: ObjectKey,
         options: RequestOptions,
     },
-    /// Reads a key on behalf of a [`crate::watch`]. It reads a majority of the key's replicas, including this node and
-    /// no fallback nodes, and writes the result back to the replicas.
+    /// Reads a key for a [`crate::watch`]. It reads from a majority of the key's replicas, and writes the result back
+    /// to them. The majority must include this node, and fallback nodes do not count.
     WatchGet {
         key: ObjectKey,
         options: RequestOptions,
@@ -122,7 +124,7 @@ pub enum DataRequest {
     },
     /// Lists keys from the virtual nodes that one shard owns, as part of a [`crate::key_list::KeyQuery`].
     ListKeys {
-        /// A placeholder key that gives the keyspace to list and the token at which to start.
+        /// The start of the listing, in the form of a dummy key. Only its keyspace and its token are used.
         from: ObjectKey,
         options: RequestOptions,
         prefix: Bytes,
@@ -139,10 +141,11 @@ pub struct Change {
     pub client: u64,
     /// The sequence number of the change, which grows with each change of this client.
     pub number: u64,
-    /// A topology epoch that the client knew when it first sent this change, or 0 if it knew none. No attempt of this
-    /// change can be older than that epoch. A register remembers only a limited number of changes in order to detect
-    /// retries. If it has forgotten any change since that epoch, it cannot tell whether this change was already
-    /// applied.
+    /// The topology version that the client knew at its first attempt of this change, or 0 if it knew none. No attempt
+    /// can be older than that version.
+    ///
+    /// A register detects retries by remembering a limited number of recent changes. If it has forgotten any change
+    /// since that version, it cannot tell whether this one was already applied.
     pub since: u64,
     /// The context from the last reply that the client received for the key. Empty if there was no such reply.
     pub context: Bytes,
@@ -232,8 +235,8 @@ impl DataRequest {
 const LEVEL_DEFAULT: u8 = 0;
 /// The largest replica count that is encoded as its own value.
 const LEVEL_COUNT_MAX: u8 = 250;
-/// The wire code for a replica count of zero, which is always refused. It has its own code because 0 selects the
-/// default.
+/// The wire code for a consistency level of zero replicas, which is always refused. The code 0 is not available for it,
+/// because 0 means the keyspace's default level.
 const LEVEL_COUNT_ZERO: u8 = 252;
 const LEVEL_ONE: u8 = 253;
 const LEVEL_QUORUM: u8 = 254;

@@ -37,8 +37,8 @@ pub struct SyncState {
     /// The number of pending repair comparisons with reachable replicas. A comparison becomes pending when the node
     /// starts, or when either side has been unreachable.
     pub comparisons_left: u32,
-    /// The total number of repair comparisons for the node. Each replica group (set of keys with the same replicas)
-    /// needs one comparison with each of its other replicas.
+    /// The total number of anti-entropy comparisons for the node, whether done or pending. There is one for each pair
+    /// of a replica group (keys with the same replicas) and another replica of that group.
     pub comparisons: u32,
     /// The estimated time for the remaining comparisons at the current rate; zero if unknown.
     pub time_left: Duration,

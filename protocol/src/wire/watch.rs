@@ -17,8 +17,8 @@ use crate::watch::{ChangesFilter, ChangesQuery, ChangesReply, Notification, Stat
 
 /// The first version of the client protocol that has watches.
 pub const WATCH_SINCE_VERSION: u8 = 3;
-/// The wire code of the `CHANGES` filter that lists individual keys. The fields after an unknown filter code are not
-/// read, so that later versions can define them.
+/// The wire code for a `CHANGES` request that watches individual keys. If the decoder meets an unknown code, it ignores
+/// the rest of the request, so that later versions can add kinds of filters.
 const FILTER_KEYS: u8 = 1;
 const FILTER_FEED: u8 = 2;
 

@@ -33,8 +33,8 @@ enum PendingChange {
     Drop { ranges: Vec<(u128, u128)> },
 }
 
-/// The number of records that an import into the store has accepted, and their latest timestamp. The flush thread
-/// updates both values. The shard reads them after the store thread has answered.
+/// The result of a bulk import: how many records passed validation, and their latest timestamp. The flush thread
+/// updates both values during the import. The shard reads them once the store thread reports completion.
 #[derive(Debug, Default)]
 struct AcceptedRecords {
     count: AtomicU64,
@@ -86,7 +86,8 @@ impl Shard {
         }
     }
 
-    /// Validates a peer's stored records and imports them into the sorted store, bypassing the log.
+    /// Bulk-loads objects that a peer has sent in their on-disk format. They are validated and written directly to the
+    /// sorted store, bypassing the log.
     pub(crate) fn import(&mut self, now: Now, chunks: Vec<RecordChunk>) {
         if !self.may_change_in_bulk() {
             return;
@@ -112,8 +113,8 @@ impl Shard {
         }
     }
 
-    /// Handles the completion of the pending bulk operation on the store (an ingest, import or range drop). `is_whole`
-    /// is false if the store has applied only a part of it.
+    /// Handles the store's report that the pending bulk operation (an ingest, import or range drop) has ended.
+    /// `is_whole` is false if the operation was not fully applied.
     pub(crate) fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
         let mut imported = Default::default();
         match self.bulk.pending.take() {
@@ -128,10 +129,11 @@ impl Shard {
         self.handle(now, Event::Ingested { is_whole, imported }, out);
     }
 
-    /// Returns true if the store can accept a bulk change. Otherwise reports the change to the protocol core as failed.
+    /// Returns true if the store can accept a bulk change. Otherwise reports the change as failed to the protocol state
+    /// machine.
     ///
-    /// Bulk changes are refused while a data loss is not yet recorded durably. Until then the gap in the store is the
-    /// only evidence of the loss, and a bulk change could overwrite it.
+    /// Bulk changes are refused after a data loss, until the loss is recorded on disk. Until then the gap in the store
+    /// is the only evidence of the loss, and a bulk change could overwrite it.
     fn may_change_in_bulk(&mut self) -> bool {
         let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
         if !may_change {

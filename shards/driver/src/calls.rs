@@ -1,12 +1,12 @@
 //! Remote calls between the admin services of two nodes, such as for a cluster-wide backup. The first shard of each
-//! node transports the calls without interpreting them. In the diagram, a call travels right to the remote node
-//! ("there"), and its answer returns on the second line.
+//! node transports the calls without interpreting them. In the diagram, "there" means the remote node. The first line
+//! shows the call, and the second line its answer.
 //!
 //! ```text
 //! admin side ──call──► first shard ──CALL──► first shard there ──Output::Call──► admin side there
 //!            ◄─Output::CallEnded── first shard ◄──CALLED── first shard there ◄──answer_call──
 //! ```
-//! Every call ends with an answer or with the reason why there is none. No call is sent twice.
+//! Every call ends with an answer or with an error. No call is sent twice.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -72,8 +72,8 @@ pub enum CallFailure {
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     /// The last call ID issued. IDs count up from the process's start time,
-    /// [`Introduction::life`](crate::Introduction::life), so that a late answer meant for an earlier run of the process
-    /// matches no call.
+    /// [`Introduction::life`](crate::Introduction::life). A late answer to a call from before a restart therefore
+    /// matches no current call.
     last: u64,
     waiting: BTreeMap<u64, Waiting>,
 }
@@ -138,7 +138,7 @@ impl Shard {
 
     /// Handles a call from a member.
     pub(crate) fn on_call(&mut self, from: NodeId, (ticket, kind, body): (Ticket, u16, Bytes), out: &mut Outputs) {
-        // Only the node's first shard, which has the control state, accepts calls.
+        // Only the node's first shard accepts admin calls. It is the only shard on which `control` is set.
         if self.control.is_some() && body.len() <= CALL_BODY_BYTES_MAX {
             out.push(Output::Call { caller: CallerTicket { from, ticket }, kind, body });
         }
@@ -154,7 +154,7 @@ impl Shard {
         }
     }
 
-    /// Fails the calls that have timed out. Called at each check of the links.
+    /// Fails the admin calls that have timed out. Called periodically, whenever the connections to peers are checked.
     pub(crate) fn end_late_calls(&mut self, now: Now, out: &mut Outputs) {
         let late = self.calls.waiting.extract_if(.., |_, waiting| waiting.until <= now.instant);
         out.extend(late.map(|(_, Waiting { id, .. })| Output::CallEnded { id, outcome: Err(CallFailure::NoAnswer) }));

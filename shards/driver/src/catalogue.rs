@@ -1,8 +1,8 @@
-//! Schedules the maintenance steps of the catalogue (the index of key names) on the store thread, and keeps its last
-//! report.
+//! Schedules the background maintenance of the catalogue, the shard's index of key names. Also keeps the key counts
+//! that the last maintenance job has reported.
 //!
-//! On each tick, the shard samples a few more keys of the memtable. A job on the store thread performs one maintenance
-//! step and counts the keys. The shard collects the job's report at a later tick.
+//! On each timer tick, the shard samples a few more keys of the memtable. A job on the store thread performs one
+//! maintenance step and counts the keys. The shard collects the job's report at a later tick.
 //!
 //! ```text
 //! ticks: sample the memtable, some entries each ──► job: step, count ──► report, polled at a later tick
@@ -27,9 +27,9 @@ pub(crate) struct CatalogueJobs {
     asked_at: Option<Instant>,
     /// The sample of the memtable's keys that is currently being collected.
     recent: Option<RecentKeys>,
-    /// The shard's log sequence number and checkpoint count when the last sample of memtable keys began. If both are
-    /// unchanged, no new sample is needed. `None` forces a new sample, and is set when the index of key names has
-    /// changed.
+    /// The shard's log sequence number and checkpoint count when it last began to sample the memtable's keys. While
+    /// both are unchanged, no new sample is needed. A change to the index of key names resets this to `None`, which
+    /// forces a new sample.
     sampled: Option<(Lsn, u64)>,
     next_sample: Instant,
 }

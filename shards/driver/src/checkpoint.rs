@@ -1,4 +1,4 @@
-//! Checkpoints: writing the memtable to the sorted store.
+//! Checkpoints: flushing the memtable to sorted files (SSTables).
 //!
 //! When a checkpoint is due, the memtable is frozen and the store thread writes it. The checkpoint is finished once the
 //! log's manifest records it.
@@ -9,9 +9,9 @@
 //! On a full disk every delete makes a checkpoint due, because only a checkpoint frees the space of deleted data. If
 //! there is no space for the whole memtable, only the deletes are written ([`Shard::relieve_disk`]).
 //!
-//! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that, log batches are
-//! delayed briefly while writes outpace the checkpoint. This slows all writers down evenly and leaves the store time
-//! for reads.
+//! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that, appends to the
+//! log are delayed briefly while writes outpace the checkpoint. This slows all writers down evenly and leaves the store
+//! time for reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,35 +26,36 @@ use crate::shard::{Shard, ShardPhase};
 /// The state of the current checkpoint, and measurements of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
-    /// The frozen memtable that waits for the store thread to start writing it to the sorted store.
+    /// A frozen memtable that is waiting to be handed to the store thread, which flushes it to disk.
     pub(crate) wanted: Option<Arc<FrozenMemtable>>,
-    /// The frozen memtable that is durable in the sorted store but not yet recorded in the manifest.
+    /// A frozen memtable that has been flushed to disk, but whose flush the log's manifest does not record yet.
     pub(crate) applied: Option<Arc<FrozenMemtable>>,
     /// The time at which the last checkpoint finished, or the shard's start time if there has been none.
     pub(crate) finished_at: Instant,
     /// The time at which the last checkpoint started.
     pub(crate) begun_at: Instant,
-    /// Duration of the last checkpoint per byte of its memtable.
+    /// The speed of the last memtable flush (checkpoint), in seconds per memtable byte.
     pub(crate) seconds_a_byte: f64,
     /// When space was last freed on a full disk.
     pub(crate) relieved_at: Instant,
-    /// The log sequence number up to which all deletes have been written to the sorted store early. On a full disk,
-    /// deletes are written without waiting for the next checkpoint, in order to free space.
+    /// On a full disk, deletes are flushed to the sorted store ahead of the rest of the memtable, in order to free
+    /// space. This is the log sequence number up to which they have been flushed.
     pub(crate) deletes_written: Arc<AtomicU64>,
 }
 
-/// Returns the fraction of the new memtable that writes may fill while the old one is being checkpointed. `taken` is
-/// the checkpoint's elapsed time and `expected` its expected duration, both in seconds.
+/// Returns the fraction of the new memtable that writes may fill, unthrottled, while the old one is being flushed.
+/// `taken` is the flush's elapsed time and `expected` its expected duration, both in seconds.
 ///
-/// The fraction rises to 0.75 at the expected duration. After that it approaches 1 ever more slowly.
+/// The fraction starts at `FILL_FREE`, and rises to 0.75 at the expected duration. After that it approaches 1 ever more
+/// slowly.
 fn fill_allowed(taken: f64, expected: f64) -> f64 {
     let part = taken / expected.max(f64::MIN_POSITIVE);
     FILL_FREE.max(if part <= 1.0 { 0.75 * part } else { 1.0 - 0.25 / part })
 }
 
 impl Shard {
-    /// Returns the time until which log batches are delayed because writes are outpacing the checkpoint. `None` means
-    /// no delay.
+    /// Throttles writes that outpace the memtable flush (checkpoint). Returns the time until which the next write to
+    /// the log must wait, or `None` if it need not wait.
     pub(crate) fn writes_wait_until(&self, now: Instant) -> Option<Instant> {
         let (fill, until) = (self.store.fill_beside_checkpoint(), self.log.written_at + WRITES_WAIT_MAX);
         if fill <= FILL_FREE || until <= now || self.phase == ShardPhase::Stopping {

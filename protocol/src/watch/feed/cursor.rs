@@ -18,8 +18,8 @@ const CHECKSUM_BYTES: usize = 4;
 /// The maximum length of a feed cursor's text form, in hexadecimal digits.
 const DIGITS_MAX: usize = 2 * (45 + 12 * FEED_CURSOR_BEHIND_MAX + CHECKSUM_BYTES);
 
-/// The position at which a change feed resumes. Its text form is opaque, has at most 290 characters, and grants no
-/// access rights.
+/// The position at which a change feed resumes. Its text form is opaque and at most 290 characters long. Holding a
+/// cursor grants no access rights.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedCursor {
     version: u8,
@@ -27,7 +27,8 @@ pub struct FeedCursor {
     /// The hash of the [`FeedSelection`], the set of keys that the feed covers.
     selection: u64,
     pub(super) floor: Watermark,
-    /// The watermark (time up to which changes are delivered) shared by all members that are not listed in `behind`.
+    /// The time up to which changes have been delivered. It applies to all members except those in `behind`, which have
+    /// their own times.
     time: Hlc,
     behind: Vec<(NodeId, Hlc)>,
 }
@@ -52,10 +53,11 @@ pub enum CursorError {
 }
 
 impl FeedCursor {
-    /// Creates a feed cursor from `times`, which holds each member's watermark (the time up to which its changes are
-    /// delivered). To stay small, the cursor stores one shared watermark for most members. A few members that are far
-    /// behind get their own, so that they do not hold the shared one back. Otherwise one unreachable member would make
-    /// all others repeat their changes when the feed resumes.
+    /// Creates a feed cursor. `times` holds, for each member, the time up to which its changes have been delivered.
+    ///
+    /// To stay small, the cursor stores one shared time for most members. A few members that are far behind get their
+    /// own entries. Otherwise one unreachable member would hold the shared time back, and all others would resend their
+    /// changes when the feed resumes.
     pub(super) fn new(
         (cluster_id, selection): (u64, &FeedSelection),
         floor: Watermark,

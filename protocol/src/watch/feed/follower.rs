@@ -9,9 +9,9 @@
 //! from then on follows the changes. A feed with a cursor follows the changes right away. If a shard reports that the
 //! cursor has expired, the feed starts over. `Reset` and `Loaded` are the events that the consumer receives.
 //!
-//! The follower keeps one `stream` of changes open at each shard of each member, and a second one while it lists the
-//! existing keys. `reads` fetches the state of each key that the streams report. [`Following`] describes the contract
-//! with the code that sends the requests.
+//! The client polls every shard of every member for changes; the `stream` module tracks one such sequence of requests.
+//! A second stream per shard runs while the existing keys are listed. The `reads` module fetches the state of each
+//! reported key. [`Following`] describes the contract with the code that sends the requests.
 
 mod reads;
 mod stream;
@@ -43,8 +43,8 @@ pub struct FeedFollower {
     selection: FeedSelection,
     /// How long a shard may hold each request open while it waits for a change.
     wait: Duration,
-    /// How long the feed tolerates failing requests. If so many members fail for this long that the feed cannot
-    /// advance, it emits [`FeedFollowerEvent::Stalled`].
+    /// How long the feed tolerates failing requests. It emits [`FeedFollowerEvent::Stalled`] once failing members have
+    /// blocked its progress for this long.
     patience: Duration,
     memory_bytes: usize,
     stage: FeedStage,
@@ -56,7 +56,7 @@ pub struct FeedFollower {
     reads: Reads,
     last_id: FollowerRequestId,
     events: VecDeque<FeedFollowerEvent>,
-    /// True if the feed has advanced at some shard since the last [`FeedFollowerEvent::Progress`].
+    /// True if the feed has made progress on any shard since it last emitted [`FeedFollowerEvent::Progress`].
     has_advanced: bool,
     next_progress_at: Instant,
     current: Option<Instant>,
@@ -69,7 +69,8 @@ pub enum FeedBeginning {
     /// Start with a listing of all existing keys.
     #[default]
     Listing,
-    /// Start without a listing, and deliver only the changes made after the first [`FeedFollowerEvent::Progress`].
+    /// Skip the existing keys, and deliver only new changes. The feed covers the changes made after its first
+    /// [`FeedFollowerEvent::Progress`] event.
     Now,
     Cursor(FeedCursor),
 }
@@ -91,7 +92,8 @@ pub struct FeedRoute<'a> {
     pub copies: u8,
 }
 
-/// The parts of the most recently adopted topology ([`FeedRoute`]) that the feed's client still needs.
+/// A summary of the last topology ([`FeedRoute`]) that the change feed was given. It is kept to detect what the next
+/// topology changes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Routed {
     cluster_id: u64,
@@ -115,13 +117,14 @@ pub enum FeedFollowerEvent {
     Key { key: ObjectKey, answer: DataAnswer },
     /// A listing of all existing keys begins.
     Reset,
-    /// The listing of all keys is complete. Any key without an event since the last `Reset` does not exist.
+    /// The listing of existing keys is complete. A key exists only if the feed has reported it since the last `Reset`
+    /// event.
     Loaded(FeedCursor),
-    /// A checkpoint: a feed that resumes from `cursor` misses no change. The events so far cover all writes that a
-    /// strict majority acknowledged before the time `current`.
+    /// A resume point: a feed that restarts from `cursor` misses no change. The events so far include every write that
+    /// a majority of its replicas, excluding fallback nodes, acknowledged before the time `current`.
     Progress { cursor: FeedCursor, current: Option<Instant> },
-    /// Requests are failing at so many members that the feed cannot advance. `node` is one of these members. The
-    /// follower keeps retrying.
+    /// The feed cannot advance, because requests to too many members are failing. `node` is one of these members. The
+    /// client keeps retrying.
     Stalled { node: NodeId },
     /// The feed has ended, because its keyspace was dropped and created again.
     Recreated,
@@ -161,8 +164,8 @@ impl FeedFollower {
         }
     }
 
-    /// Adopts a topology and opens a stream of changes at each shard of each member. `shards` returns a node's number
-    /// of shards.
+    /// Updates the feed for a new cluster topology, and starts requesting changes from every shard of every member.
+    /// `shards` returns a node's number of shards.
     ///
     /// # Errors
     /// See [`RouteError`]. The follower is unchanged.
@@ -197,8 +200,8 @@ impl FeedFollower {
                 }
             }
         }
-        // Cancel the pending reads, because a node may no longer be a replica of the keys that it has reported as
-        // changed.
+        // Cancel the pending key reads. Each one goes to the node that reported the change, and that node may not be a
+        // replica of the key in the new topology.
         self.reads.cancel();
         if before.epoch == 0 && self.stage == (FeedStage::Starting { lists: true }) {
             self.events.push_back(FeedFollowerEvent::Reset);
@@ -227,14 +230,14 @@ impl FeedFollower {
         Some(FeedFollowerEvent::Progress { cursor: self.cursor(), current: self.current })
     }
 
-    /// The number of members whose failure the feed tolerates. With that many failing, any majority of a key's replicas
-    /// still includes a member that reports its changes to the feed.
+    /// The number of members that may fail without stalling the feed. Any majority of a key's replicas then still
+    /// includes a working member, which reports the key's changes.
     fn tolerated(&self) -> usize {
         usize::from(self.routed.copies / 2)
     }
 
-    /// Returns, for each node, the minimum of `value` over the feed's request streams to that node's shards.
-    /// `is_listing` selects the streams that list existing keys, instead of those that report changes.
+    /// Evaluates `value` for the feed's request stream to each shard, and returns the minimum per node. If `is_listing`
+    /// is true, it uses the streams that list existing keys. Otherwise it uses those that report changes.
     fn per_node<T: Ord + Copy>(&self, is_listing: bool, value: impl Fn(&FeedStream) -> T) -> BTreeMap<NodeId, T> {
         let mut least = BTreeMap::new();
         for (id, stream) in self.streams.iter().filter(|(id, _)| id.is_listing == is_listing) {
@@ -246,8 +249,8 @@ impl FeedFollower {
         least
     }
 
-    /// True if enough of the feed's request streams (one per shard) satisfy `is_done`. All remaining streams must be
-    /// failing, and must belong to no more members than the feed tolerates (`tolerated`).
+    /// True if the feed can proceed without waiting for more shards. The request stream to each shard must either
+    /// satisfy `is_done` or be failing. The unfinished streams may belong to at most `tolerated()` members.
     fn have_enough(&self, is_listing: bool, is_done: impl Fn(&FeedStream) -> bool) -> bool {
         let mut open = self.streams.iter().filter(|(id, stream)| id.is_listing == is_listing && !is_done(stream));
         open.all(|(id, stream)| stream.failures.or(self.reads.failures_of(*id)).is_some())
@@ -267,14 +270,14 @@ impl FeedFollower {
         FeedCursor::new((self.routed.cluster_id, &self.selection), self.floor, times.into_iter().collect())
     }
 
-    /// The maximum size in bytes of a shard's reply to this feed. It is chosen so that two replies for each request
-    /// stream fit into half of the feed's memory budget.
+    /// Returns the size limit, in bytes, for one reply from a shard to this feed. Half of the feed's memory budget must
+    /// hold two replies per request stream. The result is clamped to a fixed minimum and maximum.
     fn reply_bytes(&self) -> usize {
         (self.memory_bytes / 4 / self.streams.len().max(1)).clamp(FEED_REPLY_BYTES_MIN, FEED_REPLY_BYTES_MAX)
     }
 
-    /// Ends the feed's starting stage, if enough shards have reported a start time (watermark) from which they deliver
-    /// changes. Shards that have not answered get the earliest of the reported times.
+    /// Ends the feed's startup stage once enough shards have replied with a start time. Each shard delivers the changes
+    /// after its start time. Shards that have not replied are assigned the earliest of these times.
     fn finish_start(&mut self) {
         let FeedStage::Starting { lists } = self.stage else { return };
         let watermarks = || self.streams.values().filter_map(|stream| stream.done.watermark);
@@ -302,8 +305,9 @@ impl FeedFollower {
         self.events.push_back(FeedFollowerEvent::Reset);
     }
 
-    /// Advances one shard's stream of changes past the replies whose changed keys have all been read. Also advances the
-    /// feed's floor: the time up to which all streams have delivered their changes.
+    /// Advances the feed's position on one shard past the fully processed replies. A reply is fully processed once
+    /// every key in it has been read. Also updates `floor`, the time up to which all shards have delivered their
+    /// changes.
     fn advance(&mut self, id: StreamId) {
         if !self.streams.get_mut(&id).is_some_and(FeedStream::advance) || id.is_listing {
             return;
@@ -340,8 +344,8 @@ impl Following for FeedFollower {
                 _ if id.is_listing => (FeedStart::Listing, Duration::ZERO),
                 None => (FeedStart::Now, WATCH_RETRY_AFTER),
                 Some(_) if is_starting => continue,
-                // Ask for the first reply in an epoch without waiting, because `current` and the floor (the watermark
-                // of all members) cannot advance without it.
+                // Use no long polling until the shard has answered once in this topology epoch. Without that answer,
+                // the feed's overall progress times (`current` and `floor`) cannot advance.
                 Some(watermark) => {
                     let wait = if stream.is_answered { self.wait } else { Duration::ZERO };
                     (FeedStart::After(FeedResume { watermark, floor: self.floor.time }), wait)

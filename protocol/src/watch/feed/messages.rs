@@ -18,7 +18,7 @@ pub struct FeedSelection {
     pub tokens: TokenRange,
 }
 
-/// A change feed's request to one shard.
+/// The feed-specific part of a `CHANGES` request: which keys a change feed wants from one shard, and from which point.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedFilter {
     pub selection: FeedSelection,
@@ -27,33 +27,34 @@ pub struct FeedFilter {
     pub node: NodeId,
     pub shard: u16,
     pub shards: NonZeroU16,
-    /// The size limit of the reply in bytes, as measured by [`crate::watch::Notification::cost`]. The notification that
-    /// reaches the limit is the last one included.
+    /// The size limit of the reply in bytes, as measured by [`crate::watch::Notification::cost`]. The shard stops
+    /// adding notifications once the limit is reached, so the last one may exceed it.
     pub bytes_max: u32,
     pub start: FeedStart,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FeedStart {
-    /// Starts the feed at the present. The shard returns no keys, only its current resume position and watermark (the
-    /// time from which the feed continues).
+    /// Starts a new feed at the current time. The shard returns no keys. It returns only the resume token and the time
+    /// from which the feed continues.
     Now,
     /// Asks for a listing of all keys that have a value, without their digests.
     Listing,
-    /// Asks for the keys written since the shard's previous reply. The request's opaque resume position identifies that
-    /// reply. If the position has become invalid, the shard instead returns the keys written after the given time
-    /// (watermark).
+    /// Asks for the keys written since the shard's previous reply, which the request's resume token identifies. If the
+    /// token has become invalid, the shard instead returns the keys written after the time in `watermark`.
     After(FeedResume),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FeedResume {
     pub watermark: Watermark,
-    /// The time up to which the feed has received the changes of all members. See invariant 4 of [`super`].
+    /// The time up to which the feed has received the changes of all members. The shard uses it to detect that the feed
+    /// may have missed purged deletes. See invariant 4 of [`super`].
     pub floor: Hlc,
 }
 
-/// A time up to which a shard has reported all its stored changes to a feed, together with the epoch of that report.
+/// A change feed's progress on one shard: the shard has reported every change that it stored up to `time`. `epoch` is
+/// the topology version at which it did so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Watermark {
     pub epoch: u64,
@@ -64,8 +65,8 @@ pub struct Watermark {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FeedProgress {
     pub status: FeedStatus,
-    /// The feed's new watermark at this shard (the time up to which all changes are reported). 0 means that the
-    /// previous watermark still applies.
+    /// The time up to which the shard has reported all its changes to the feed. 0 means that the time from the previous
+    /// reply still applies.
     pub watermark: Hlc,
 }
 
@@ -74,12 +75,13 @@ numbered! {
     FeedStatus: u8 {
         /// More notifications are available immediately.
         Partial = 1,
-        /// The reply covers everything that the shard had stored when the request arrived, or it is the last page of a
-        /// listing.
+        /// The feed has caught up: it has all changes that the shard had stored when the request arrived. For a listing
+        /// of existing keys, this status marks the last page.
         Complete = 2,
         /// The feed's cursor is too old: tombstones may have been purged since, so deletes could be missed.
         Expired = 3,
-        /// The keyspace was dropped and created again after the point from which the feed resumes.
+        /// The feed cannot continue, because its keyspace has been dropped and created again since the feed's resume
+        /// point.
         Recreated = 4,
     }
 }

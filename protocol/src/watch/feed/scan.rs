@@ -1,9 +1,10 @@
-//! Serves a change feed request from the store: either a listing of keys, or the changes that arrived after a given
-//! time.
+//! Serves a change feed request by scanning the store. A scan either lists the existing keys, or finds the changes that
+//! arrived after a given time.
 //!
 //! Each request reads one page. The request carries the scan's progress, so a scan survives restarts of the shard. A
-//! write may go to a range that the scan has already passed. It is not lost, because after the scan the feed continues
-//! from the time of the first page. The write is then found in the buffer of recent writes, or by another scan.
+//! concurrent write may land in a range that the scan has already passed. The feed still sees that write, because it
+//! continues from the time at which the scan began. The write is then found in the buffer of recent writes, or by
+//! another scan.
 
 use super::serve::{self, FeedPosition, FeedRequest, Page};
 use super::tail::TailPosition;
@@ -27,9 +28,8 @@ use crate::wire::reply::Refusal;
 pub(super) struct ScanPosition {
     /// The first token that is still to be read.
     next: Token,
-    /// The end position of the shard's buffer of recent writes, taken just before the scan read its first page.
-    /// `watermark` is the time at which it was taken. After the scan, the feed continues from this position, so it
-    /// misses no write made during the scan.
+    /// The position at which the feed continues after the scan, so that it misses no concurrent write. It was the end
+    /// of the shard's buffer of recent writes just before the scan began. The field `watermark` holds that time.
     tail: TailPosition,
     watermark: Hlc,
 }
@@ -44,8 +44,8 @@ pub(crate) struct FeedScan {
     method: Method,
     /// The last token of the requested ranges.
     last: Token,
-    /// The generation of the tail (the buffer of recent writes) when the read began. If it has changed since, the page
-    /// may be incomplete.
+    /// The generation of the shard's buffer of recent writes when the page read began. A new generation means that
+    /// objects may have changed without a recorded write, so the page may be incomplete.
     generation: u64,
 }
 
@@ -54,10 +54,10 @@ pub(crate) struct FeedScan {
 enum Method {
     /// Lists the names of the keyspace's keys.
     Names,
-    /// Reads the digests of the objects written after this log sequence number.
+    /// Reads the digests of the objects whose log sequence number is greater than this one.
     After(Lsn),
-    /// Reads all objects of the virtual node, and reports those that are newer than the purge horizon (the time up to
-    /// which tombstones may be purged).
+    /// Reads all objects of the virtual node, but reports only those newer than the tombstone purge horizon. The feed
+    /// has already seen all older writes.
     Recent,
 }
 
@@ -95,8 +95,8 @@ pub(super) fn begin(
     }
 }
 
-/// Returns the next token ranges that a feed's scan must read, starting at `first`. All of them are read with the same
-/// method, which is returned too. Returns `None`, never an empty list, if nothing is left.
+/// Returns the next token ranges for a feed's scan, starting at the token `first`. Also returns the `Method` for
+/// reading them, which is the same for all. Returns `None` if nothing is left; the list is never empty.
 fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option<(Method, Vec<TokenRange>)> {
     let (filter, view) = (&request.query.filter, &state.view);
     let (_, copies) = view.place(&filter.selection.keyspace)?;
@@ -152,9 +152,9 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
     }
 }
 
-/// Replies to a feed request with the last page of a store scan. If the scan lists existing keys, the reply is marked
-/// complete. If it looks for changes, the reply is marked partial, because the writes made during the scan still have
-/// to be sent from the in-memory buffer.
+/// Replies to a feed request with the last page of a store scan. A listing of existing keys ends with the status
+/// `Complete`. A scan for changes ends with `Partial`, because the feed must still fetch the writes made during the
+/// scan from the in-memory buffer.
 fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
     if is_planted(Planted::WatermarkAtScanEnd) {
         (position.tail, position.watermark) = (cx.state.feeds.tail.end(), serve::watermark(cx));

@@ -1,5 +1,5 @@
-//! Serves feed requests at one shard from its tail, the in-memory buffer of recent writes. `scan` serves the requests
-//! that need the store.
+//! Serves change feed requests from a shard's *tail*, its in-memory buffer of recent writes. The `scan` module serves
+//! the requests that need the store.
 //!
 //! ```text
 //! begin ──the tail has no later key──► waiting ──such a key is written, or the wait ends──► replied
@@ -7,11 +7,12 @@
 //!   │  ╲──a listing, or the position is invalid──► one page of a scan─────────────────────► replied
 //!   ╰──no right, another epoch or shard, wounded, stopping, too many──► refused
 //! ```
-//! A request carries the position in the tail that the previous reply has reached. If matching keys were written since,
-//! the shard replies immediately. Otherwise the request waits for such a write or for its deadline. A listing, or a
-//! request with an invalid position, is answered from the store. A request is refused if the client lacks the access
-//! right, or if the request is meant for another epoch or shard. It is also refused if the shard has lost data (is
-//! wounded), is stopping or has too many requests.
+//! A request carries the tail position at which the previous reply ended. If matching keys were written since, the
+//! shard replies immediately. Otherwise the request waits for such a write or for its deadline. A listing of existing
+//! keys is answered from the store, and so is a request with an invalid position.
+//!
+//! A request is refused if the client lacks read permission, or if it is meant for another topology epoch or shard. It
+//! is also refused if the shard has lost data (is wounded), is stopping or has too many requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,12 +57,13 @@ pub(crate) struct Feeds {
     waiting: Slab<WaitingRequest>,
     /// The memory used by the requests in `waiting`, in bytes.
     bytes: usize,
-    /// An index of the waiting requests by key prefix: maps a prefix length to pairs of prefix hash and slot in
-    /// `waiting`.
+    /// An index for finding the waiting requests whose prefix matches a written key. For each prefix length, it holds
+    /// pairs of a prefix hash and the request's slot in `waiting`.
     prefixes: BTreeMap<usize, BTreeSet<(u64, u32)>>,
     /// The deadlines of the waiting requests, each with the request's slot in `waiting`.
     wait_ends: BTreeSet<(Instant, u32)>,
-    /// The waiting feed requests that match a key written during the current event.
+    /// The waiting feed requests for which a matching key was just written. They are answered when the shard has
+    /// finished handling its current event.
     notified: Vec<Ticket>,
     /// The number of scans in progress.
     pub(super) scans: usize,
@@ -73,13 +75,13 @@ pub(crate) struct Feeds {
 struct WaitingRequest {
     request: FeedRequest,
     until: Instant,
-    /// The position in the buffer of recent writes just before the first write that matches the request. `None` until
-    /// there is such a write.
+    /// The position from which the reply will read the shard's buffer of recent writes. It is just before the first
+    /// write that matches the request, and `None` until there is such a write.
     notified_at: Option<TailPosition>,
 }
 
-/// The point in a shard's changes from which a feed continues. Feed requests and replies carry it in an encoded form
-/// that is opaque to clients.
+/// The resume token of a change feed on one shard. It points either into the buffer of recent writes or into a scan of
+/// the store. Clients see it only as opaque bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FeedPosition {
     Tail(TailPosition),
@@ -88,7 +90,7 @@ pub(super) enum FeedPosition {
 
 kinds!(FeedPosition: Tail(position) = 1, Scan(position) = 2);
 
-/// The change notifications being collected for one reply to a feed, limited to the size that the request allows.
+/// One reply to a change feed while it is being built. It collects change notifications up to the request's size limit.
 #[derive(Debug)]
 pub(super) struct Page {
     notifications: Vec<Notification>,
@@ -116,8 +118,8 @@ impl Feeds {
         self.waiting.len() + self.scans
     }
 
-    /// The largest lag among the feeds that were recently behind, in milliseconds. A feed's lag is the age of its
-    /// watermark, the time up to which it has received all changes.
+    /// Returns the largest recent lag of any change feed, in milliseconds. A feed that has received all changes up to
+    /// some time lags by the age of that time.
     pub(crate) fn lag_millis(&self) -> u64 {
         self.lag.map_or(0, |(millis, _)| millis)
     }
@@ -129,8 +131,8 @@ impl Feeds {
         self.active_until.is_some()
     }
 
-    /// Records a write for the feeds, and marks the waiting requests that match its key. Called for objects that this
-    /// node stores as a replica in the current ring.
+    /// Adds a write to the change feeds' buffer of recent writes, and marks the waiting requests that match its key.
+    /// Called only if this node is a replica of the key in the current ring.
     #[inline(never)]
     pub(crate) fn record(&mut self, key: &ObjectKey, object: &EncodedObject, now: Instant) {
         if self.waiting.is_empty() && self.active_until.take_if(|until| *until <= now).is_some() {
@@ -175,8 +177,8 @@ impl Feeds {
         self.wait_ends.insert((until, slot));
     }
 
-    /// Removes a waiting feed request. Returns it with the position in the buffer of recent writes at which its reply
-    /// must start.
+    /// Removes a waiting feed request and returns it. Also returns the position from which its reply must read the
+    /// buffer of recent writes.
     fn remove(&mut self, ticket: Ticket) -> Option<(FeedRequest, TailPosition)> {
         let WaitingRequest { request, until, notified_at } = self.waiting.remove(ticket)?;
         let selection = &request.query.filter.selection;
@@ -229,8 +231,8 @@ pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Co
     }
 }
 
-/// Checks that this shard can serve the feed request. Returns `Ok(true)` if the keyspace was dropped and created again
-/// after the point from which the feed resumes.
+/// Checks that this shard can serve the feed request. Returns `Ok(true)` if the keyspace has been dropped and created
+/// again since the feed's resume point, and `Ok(false)` otherwise.
 pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state: &CoreState) -> Result<bool, Refusal> {
     let (view, filter) = (&state.view, &query.filter);
     if state.is_stopping {
@@ -261,22 +263,23 @@ fn durable_bound(cx: &Context<'_>) -> Hlc {
     if is_planted(Planted::WatermarkNotDurable) { cx.now.wall } else { cx.state.clock.bound() }
 }
 
-/// True if the shard should persist a new upper limit for its clock's timestamps, because the persisted limit is too
-/// far in the past. The progress time (watermark) reported to feeds cannot exceed that limit, and would stop advancing.
-/// Always false while the disk accepts no writes.
+/// True if the shard should persist a new upper bound for its hybrid clock, because the persisted bound is too old.
+/// Change feeds are never told a time beyond that bound, so their progress would stall. Always false while the disk
+/// accepts no writes.
 fn lacks_bound(cx: &Context<'_>) -> bool {
     let is_stale = durable_bound(cx).plus(FEED_WATERMARK_STALE_AFTER) < cx.now.wall;
     is_stale && cx.state.durability.check_append(false).is_ok()
 }
 
-/// Returns the shard's current watermark for change feeds: a time such that every write that arrived by then is already
-/// in the log. Returns 0 if this node's clock cannot be trusted.
+/// Returns the time up to which a change feed can consider this shard's changes complete. Every write that arrived by
+/// then is already in the log. Returns 0 if this node's clock cannot be trusted.
 pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
     cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
     if cx.state.clock_skew.is_ours_off(cx.now) { Hlc(0) } else { cx.now.wall.min(durable_bound(cx)) }
 }
 
-/// Replies to the waiting feed requests that match a key written during the current event.
+/// Replies to the waiting feed requests for which a matching key was just written. Called after each event that the
+/// shard handles.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(ticket) = cx.state.feeds.notified.pop() {
@@ -313,7 +316,8 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     restart_all(operations, cx);
 }
 
-/// Tells the feeds that objects have entered, or will enter, `vnodes` without a log record, as in a bulk fill.
+/// Tells the change feeds that `vnodes` have received, or will receive, objects that bypass the log, as in a bulk
+/// import.
 pub(crate) fn filled(vnodes: &[VNode], operations: &mut InFlight, cx: &mut Context<'_>) {
     let (feeds, view) = (&mut cx.state.feeds, &cx.state.view);
     feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
@@ -331,10 +335,11 @@ fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
     all.into_iter().for_each(|(request, _)| begin(request, operations, cx));
 }
 
-/// Replies to a feed request with the buffered recent writes after `position`, which must be valid.
+/// Replies to a feed request from the in-memory buffer of recent writes, starting after `position`. The position must
+/// be valid.
 fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut Context<'_>) {
     let (filter, tail) = (&request.query.filter, &cx.state.feeds.tail);
-    // A feed that is starting gets no keys, because it reads none until it has started at all shards.
+    // Send no keys to a new feed. It reads none until it has a start time for every shard.
     if filter.start == FeedStart::Now {
         position = tail.end();
     }
@@ -346,7 +351,7 @@ fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut C
         }
         position.writes += 1;
     }
-    // A new feed must not start from a stale watermark (resume time), which might later be refused as expired. Reply
+    // The start time that the shard could give this new feed is stale, and might later be refused as expired. Reply
     // `Partial`, so that the client asks again.
     if filter.start == FeedStart::Now && lacks_bound(cx) {
         status = FeedStatus::Partial;

@@ -9,18 +9,18 @@ use crate::ring::ObjectKey;
 
 #[derive(Debug)]
 pub(super) struct FeedTail {
-    /// The position of the start of this buffer of recent writes, just before the oldest entry of `writes`.
+    /// The position just before the oldest entry in `writes`.
     first: TailPosition,
     writes: VecDeque<(ObjectKey, u64)>,
     bytes: usize,
 }
 
-/// A position in a shard's buffer of recent writes. A new generation begins whenever stored objects may have changed
-/// without a recorded write, which invalidates all older positions.
+/// A position in a shard's buffer of recent writes. It is valid only while the buffer has the same `generation`. The
+/// generation changes whenever stored objects may have changed without a recorded write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TailPosition {
     pub(super) generation: u64,
-    /// The number of writes that the buffer of recent writes had recorded at this point, counted from its last reset.
+    /// The number of writes before this position, counted from the last reset of the buffer.
     pub(super) writes: u64,
 }
 

@@ -1,7 +1,7 @@
-//! A shard's index from the arrival times of writes to log positions, for change feeds.
+//! Maps times to positions in a shard's log, so that a change feed can find the writes that arrived after a given time.
 //!
-//! The index is only an optimisation that avoids reads from the store. A shard that has lost it assumes that all its
-//! virtual nodes changed at startup. A feed that resumes from an earlier time then reads them in full.
+//! This index is only an optimisation that avoids reads from the store. A shard that has lost the index assumes that
+//! all its virtual nodes changed at startup. A feed that resumes from an earlier time then scans them in full.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::view::ClusterView;
 
 use super::Watermark;
 
-/// A placeholder for the shard's start time, used until the first event supplies a clock reading.
+/// A placeholder for the shard's start time. It is replaced by the first wall clock reading that the shard receives.
 const AT_START: Hlc = Hlc(u64::MAX);
 
 #[derive(Debug)]
@@ -25,17 +25,17 @@ pub(crate) struct Timeline {
     time: Hlc,
     /// Samples of (time, last durable log record at that time), oldest first. Older samples are spaced further apart.
     samples: Vec<(Hlc, Lsn)>,
-    /// The time and epoch at which the shard began to record which log position belongs to which time. No position is
-    /// known for earlier times.
+    /// The time and topology epoch at which this index begins. No log position is known for earlier times.
     begun: Watermark,
-    /// For each virtual node, the last time that objects entered it without a log record, as in a bulk fill.
+    /// For each virtual node, the last time that it received objects that bypassed the log, as in a bulk import.
     filled: BTreeMap<VNode, Watermark>,
-    /// For each keyspace, the earliest epoch in which it can have been created. 0 means that this is unknown.
+    /// For each keyspace, a lower bound for the topology epoch in which it was created; 0 if unknown.
     created: BTreeMap<String, u64>,
     has_clock: bool,
 }
 
-/// The persistent form of a [`Timeline`], which is saved together with the repair cursors.
+/// The on-disk form of a [`Timeline`], the index from times to log positions. It is saved together with the progress of
+/// incremental repair.
 #[derive(Debug)]
 pub(crate) struct SavedTimeline {
     samples: Vec<(Hlc, Lsn)>,
@@ -47,8 +47,8 @@ pub(crate) struct SavedTimeline {
 fields!(SavedTimeline: samples, begun, filled, created);
 
 impl Timeline {
-    /// Creates the timeline at startup. `saved` is the timeline from before the restart, if any, with the epoch in
-    /// which it was saved.
+    /// Creates the index from times to log positions at startup. `saved` holds the index from before the restart, if
+    /// any, and the topology epoch in which it was saved.
     pub(crate) fn new(boot: &Boot, saved: Option<(u64, SavedTimeline)>) -> Timeline {
         let (view, start) = (&boot.view, Watermark { epoch: boot.view.epoch, time: AT_START });
         let created_of = |name: &String| {
@@ -83,7 +83,7 @@ impl Timeline {
         }
     }
 
-    /// Notes that the log is durable up to `durable` at the time `wall`.
+    /// Records that the log was durable up to the sequence number `durable` at the wall clock time `wall`.
     #[inline]
     pub(crate) fn advance(&mut self, wall: Hlc, durable: Lsn) {
         self.time = self.time.max(wall);
@@ -101,7 +101,8 @@ impl Timeline {
         }
         self.samples.push((self.time, durable));
         if FEED_SAMPLES_MAX < self.samples.len() {
-            // Remove the sample whose removal leaves the smallest gap relative to its age.
+            // Thin out the samples so that older ones are spaced further apart. Remove the one that leaves the smallest
+            // gap, measured relative to the gap's age.
             let loss = |index: &usize| {
                 let (before, after) = (self.samples[index - 1].0.millis(), self.samples[index + 1].0.millis());
                 u128::from(after.saturating_sub(before)) * 1_000_000
@@ -112,7 +113,7 @@ impl Timeline {
         }
     }
 
-    /// Records that objects may enter `vnodes` without a log record, as in a bulk fill. Call [`Timeline::advance`]
+    /// Records that `vnodes` may receive objects that bypass the log, as in a bulk import. Call [`Timeline::advance`]
     /// first.
     pub(crate) fn fill(&mut self, vnodes: impl Iterator<Item = VNode>, epoch: u64) {
         self.filled.extend(vnodes.map(|vnode| (vnode, Watermark { epoch, time: self.time })));
@@ -120,9 +121,9 @@ impl Timeline {
 
     /// Updates this index for a new cluster view. Call [`Timeline::advance`] first.
     ///
-    /// Feeds must read some virtual nodes in full after the change, because the log does not show everything that is
-    /// new in them. The index marks a virtual node in this way if this node becomes one of its replicas. It also does
-    /// so if the number of replicas shrinks, because a version that only a minority had may then be on a majority.
+    /// It marks the virtual nodes that change feeds must scan in full, because the log does not show all their changes.
+    /// One case is a virtual node of which this node becomes a replica. The other is a virtual node whose replica count
+    /// shrinks: a version held by only a minority may then be held by a majority.
     pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: impl Iterator<Item = VNode>) {
         self.created.retain(|name, _| view.keyspace(name.as_bytes()).is_some());
         for keyspace in &view.keyspaces {
@@ -144,8 +145,8 @@ impl Timeline {
         self.created.get(keyspace).is_some_and(|created| epoch < *created)
     }
 
-    /// Returns a log position that precedes all objects that arrived in `vnode` after the time `watermark`. Returns
-    /// `None` if no such position is known.
+    /// Returns the log position from which to scan `vnode` in order to find all objects that arrived after `watermark`.
+    /// Returns `None` if no such position is known.
     ///
     /// `watermark` may come from another member's clock, so the lookup goes back by an extra [`FEED_OVERLAP`].
     pub(super) fn record_before(&self, vnode: VNode, watermark: Watermark) -> Option<Lsn> {

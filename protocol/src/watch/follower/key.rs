@@ -12,29 +12,31 @@ use crate::wire::DataAnswer;
 #[derive(Debug, Default)]
 pub(super) struct WatchedKey {
     replicas: Vec<ReplicaState>,
-    /// True if this key has been included in the `CHANGES` requests to its replicas since it was added.
+    /// True once the key has been added to the `CHANGES` requests for its replicas. False for a newly watched key.
     is_routed: bool,
-    /// The digests and expiry times that identify the key's state, as of the last accepted read.
+    /// The digests and expiry times of the key, from the last read whose result the watch accepted.
     state: Option<StateIdentity>,
-    /// The latest expiry time of any value that an accepted read has treated as expired.
+    /// The latest expiry time among the values that earlier reads found expired. A read that returns a value expiring
+    /// by then is rejected, so that expired values do not reappear.
     expired_until: Hlc,
-    /// The time at which one of the key's values expires. Expiry sends no notification, so the key must be read again
-    /// then.
+    /// The time at which one of the key's values expires. Replicas send no notification for an expiry, so the watch
+    /// must read the key again at that time.
     expires_at: Option<Instant>,
-    /// If set, the caller has asked for the key's state to be reported again, even if it is unchanged. The first
-    /// accepted read with a request ID greater than this one produces that event.
+    /// Set if the caller wants the key's state reported again, even if it is unchanged. The first successful read with
+    /// a greater request ID than this one reports it.
     repeat_after: Option<FollowerRequestId>,
     read: Option<Read>,
     last_read: FollowerRequestId,
-    /// The time as of which `state` is up to date: it reflects all writes that a majority had acknowledged by then.
+    /// The time as of which `state` is up to date. It reflects all writes that a majority of the replicas had
+    /// acknowledged by then.
     current: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct ReplicaState {
     shard: PeerShard,
-    /// This replica's latest change notification, until a read of the key resolves it. The pair holds the reported
-    /// digest, and the ID of the last request that was sent before the notification arrived.
+    /// This replica's latest change notification, if the key has not been read since. It holds the reported digest, and
+    /// the last request ID issued before it arrived. Only a read with a greater ID resolves it.
     unread: Option<(u64, FollowerRequestId)>,
     failures: Option<Failures>,
 }
@@ -42,10 +44,11 @@ struct ReplicaState {
 #[derive(Clone, Copy, Debug)]
 struct Read {
     id: FollowerRequestId,
-    /// The replica at which the key is being read. A successful read resolves this replica's change notification.
+    /// The replica to which the read was sent. If the read succeeds, it clears that replica's pending change
+    /// notification.
     replica: PeerShard,
     asked_at: Instant,
-    /// The number of consecutive earlier reads of this key that were too slow, and were each replaced by a read at
+    /// How many reads of this key in a row were abandoned as too slow before this one. Each was replaced by a read at
     /// another replica.
     replaced: u32,
 }
@@ -86,8 +89,8 @@ impl WatchedKey {
         self.drop_known_notifications();
     }
 
-    /// Drops the notifications whose digest matches the key's accepted state, because they need no read. Does nothing
-    /// while a read is in progress, since that read may replace the state.
+    /// Drops the change notifications that report the digest of the key's known state, because they need no read. Does
+    /// nothing while a read is in progress, since its result may replace that state.
     fn drop_known_notifications(&mut self) {
         let (None, Some(state)) = (self.read, self.state) else { return };
         for replica in &mut self.replicas {
@@ -99,7 +102,8 @@ impl WatchedKey {
         self.last_read
     }
 
-    /// Returns, for each replica at which the key needs to be read, the earliest time for that read.
+    /// Returns the earliest time at which the key may be read at each replica. Replicas at which no read is needed are
+    /// skipped.
     pub(super) fn read_times(&self) -> impl Iterator<Item = Instant> {
         self.replicas.iter().filter_map(|replica| self.read_time(replica))
     }
@@ -111,14 +115,14 @@ impl WatchedKey {
             None => Instant(0),
             Some(read) if read.replica == replica.shard => return None,
             // A hung node must not block the key until the timeout, so try another replica after a delay. The delay
-            // doubles each time, so that some read finishes even if all replicas are slow.
+            // doubles each time, so that a read eventually finishes even if all replicas are slow.
             Some(read) => read.asked_at + WATCH_READ_SLOW_AFTER.saturating_mul(2u32.saturating_pow(read.replaced)),
         };
         Some(wanted_at.max(free_at).max(retry_at(replica.failures)))
     }
 
-    /// Starts a read of this key with the request ID `id`, and returns the replica to send it to. Among the replicas at
-    /// which a read is due, it picks the one with the fewest failures. The result of any earlier read still in progress
+    /// Starts a read of this key with the request ID `id`, and returns the replica to send it to. It picks the replica
+    /// with the fewest failures among those where a read is due. If an earlier read is still in progress, its result
     /// will be ignored.
     pub(super) fn begin_read(
         &mut self,
@@ -140,8 +144,8 @@ impl WatchedKey {
         Some(if is_anywhere { self.replicas[id.0 as usize % self.replicas.len()].shard } else { replica })
     }
 
-    /// Handles the result of the read `id` of this key. Returns `None` if the result is ignored, because a later read
-    /// has superseded it or it would bring back an expired value.
+    /// Handles the reply to the read with request ID `id`. Returns `None` if the reply is ignored. That happens if a
+    /// later read has superseded this one, or if the reply contains a value already seen to expire.
     pub(super) fn end_read(
         &mut self,
         id: FollowerRequestId,
@@ -184,15 +188,15 @@ impl WatchedKey {
         self.drop_known_notifications();
     }
 
-    /// Checks whether the watch of this key is stalled, meaning that the working replicas are too few for a majority.
-    /// If so, returns one of the replicas that are down according to `is_down`.
+    /// Checks whether this key has too few working replicas for a majority, which stalls the watch. If so, returns one
+    /// of the failing replicas. `is_down` decides whether a replica counts as failing.
     pub(super) fn stalled_by(&self, streams: &Streams, is_down: impl Fn(&Failures) -> bool) -> Option<NodeId> {
         let mut down = self.replicas.iter().filter(|replica| replica.all_failures(streams).any(|all| is_down(&all)));
         down.nth(self.replicas.len().checked_sub(self.majority())?).map(|replica| replica.shard.node)
     }
 
-    /// Updates and returns the time as of which the key's state is known to be up to date. See invariant 5 of
-    /// [`crate::watch`].
+    /// Advances and returns the time up to which the watch has seen all acknowledged writes to this key. See invariant
+    /// 5 of [`crate::watch`].
     pub(super) fn advance_current(&mut self, streams: &Streams, epoch: u64) -> Option<Instant> {
         let mut times = [None; REPLICAS_MAX];
         for (replica, time) in self.replicas.iter().zip(&mut times).filter(|(replica, _)| replica.unread.is_none()) {
@@ -217,8 +221,8 @@ impl WatchedKey {
 }
 
 impl ReplicaState {
-    /// Returns this replica's current failures: those of reading the key there, and those of the `CHANGES` requests to
-    /// its shard.
+    /// Returns up to two backoff states for this replica: one for failed reads of the key, and one for failed `CHANGES`
+    /// requests to its shard.
     fn all_failures(&self, streams: &Streams) -> impl Iterator<Item = Failures> + use<> {
         self.failures.into_iter().chain(streams.get(&self.shard).and_then(|stream| stream.failures))
     }

@@ -37,8 +37,8 @@ fn encode_watch_get_reply(request_id: u32, identity: &StateIdentity, reply: &Dat
     frame.finish(out);
 }
 
-/// Like `encode_data_reply`, but for a reply built from a local object that stays in memory. `kept` caches the checksum
-/// of the object's value. The caller must initialise `kept` to 0, and reset it to 0 whenever the value changes.
+/// Like `encode_data_reply`, but caches the value's checksum in `kept`. Use it for objects that this shard holds in
+/// memory. The caller must initialise `kept` to 0, and reset it to 0 whenever the value changes.
 pub fn encode_own_copy(request_id: u32, reply: &DataReply, kept: &AtomicU32, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     let value_bytes = append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);

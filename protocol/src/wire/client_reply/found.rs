@@ -22,8 +22,8 @@ pub struct FoundValue<'a> {
 }
 
 impl FoundValue<'_> {
-    /// Verifies the frame's checksum. A client may skip this check only if it can tell from the value's content that
-    /// the value is intact and belongs to the right request.
+    /// Verifies the frame's checksum. A client may skip this check only if it validates the value itself. That
+    /// validation must show that the value is intact and belongs to the right request.
     ///
     /// # Errors
     /// The frame is damaged. The rest of the stream cannot be decoded.
@@ -44,7 +44,7 @@ pub fn take_found_value<'a>(buffer: &mut &'a [u8]) -> Option<FoundValue<'a>> {
     }
     let (frame, rest) = buffer.split_at_checked(HEADER_BYTES + body_bytes)?;
     let (head, content) = frame[HEADER_BYTES..].split_first_chunk::<HEAD_BYTES>()?;
-    // In a valid header of a `Found` answer, the reserved byte is 0 and the final flag byte is 0 or 1.
+    // Accept only a valid `Found` header: its second byte is reserved and must be 0, and its last byte is a boolean.
     if head[0] != Status::Found as u8 || head[1] != 0 || 1 < head[HEAD_BYTES - 1] {
         return None;
     }

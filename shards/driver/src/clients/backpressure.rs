@@ -46,8 +46,8 @@ impl Connections {
         Some(client)
     }
 
-    /// True if enough replies are encoded that the event loop should end its turn and send them. Callers with many
-    /// answers to process check this before each one.
+    /// True if so many reply bytes are pending that the event loop should end this iteration and send them. A caller
+    /// that processes many answers checks this before each one.
     pub(super) fn has_much_to_send(&self) -> bool {
         self.unflushed >= CONNECTION_BYTES_MAX
     }
@@ -120,8 +120,8 @@ impl Connections {
         }
     }
 
-    /// True if `client` can no longer receive replies but has commands that are ready to run. The caller must schedule
-    /// such a connection itself, because no socket event will do so.
+    /// True if `client` has commands ready to run although its connection is closed or closing. The caller must
+    /// schedule such a connection itself, because no socket event will do so.
     pub(super) fn wants_detached_turn(&self, client: Ticket) -> bool {
         let wants_turn = |connection: &Connection| connection.next_work(self.is_under_pressure()) == Next::Turn;
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))

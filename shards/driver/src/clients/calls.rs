@@ -1,4 +1,5 @@
-//! Tracks calls (client frames whose requests are not yet answered) and routes each answer to its call.
+//! Tracks the client frames that await a reply, and matches each answer to its frame. The state of one such frame is a
+//! `Call`.
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
@@ -20,7 +21,7 @@ const _: () = assert!(BATCH_ITEMS_MAX <= u16::MAX as usize + 1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestKind {
     Get,
-    /// A write of one key, or a change of a register.
+    /// A put of one key, or an update of a register (a linearizable key).
     Put,
     Delete,
     /// Several keys, answered in one frame.
@@ -79,10 +80,10 @@ pub(super) struct Call {
     /// The number of bytes that this client frame keeps in memory until it is answered.
     pub(super) bytes: usize,
     pub(super) batch: Option<Box<Batch>>,
-    /// The key listing query that the batch's items belong to, if any.
+    /// If this batch fetches one page of a key listing, the query of that listing.
     pub(super) query: Option<Box<KeyQuery>>,
-    /// Copies of this frame's started requests, by their index in the batch. They are kept only for requests that this
-    /// shard [retries](super::retry) itself when the shard that owns the key is busy.
+    /// Copies of this frame's requests, by their index in the batch. This shard uses a copy to [retry](super::retry)
+    /// the request if the shard that owns the key is busy. Requests that it would not retry are not copied.
     pub(super) kept: Vec<ClientRequest>,
 }
 
@@ -131,9 +132,9 @@ impl Batch {
         Batch { replies: (0..items).map(|_| None).collect(), missing: items, found_bytes: 0 }
     }
 
-    /// Stores the answer to one batch item, and returns the bytes that it keeps in memory. An answer that would
-    /// overflow the reply frame is replaced by a refusal immediately; otherwise a batch could hold a thousand
-    /// maximum-size objects.
+    /// Stores the answer to one batch item, and returns how many bytes of memory the answer takes. An answer that would
+    /// overflow the reply frame is replaced by a refusal right away. Otherwise one batch could hold a thousand
+    /// maximum-size objects in memory.
     pub(super) fn record(&mut self, item: u16, reply: DataReply) -> usize {
         let bytes = found_bytes(&reply);
         let fits = self.found_bytes + bytes <= FRAME_BODY_BYTES_MAX;
@@ -177,8 +178,8 @@ pub(super) fn refused(refusal: Refusal) -> DataReply {
     DataReply::Refused { refusal, retry_after: None }
 }
 
-/// The return address of a request: the shard, client frame and batch item to which its answer must be delivered. The
-/// address travels with the request, encoded as an [`Origin`], and the protocol core returns it with the answer.
+/// The return address of a request: the shard, client frame and batch item that its answer belongs to. It travels with
+/// the request, encoded as an [`Origin`], and comes back with the answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Destination {
     /// The shard that owns the client's connection.

@@ -6,8 +6,9 @@ use rondo_protocol::ticket::Ticket;
 pub(super) enum Codec {
     /// Rondo's native protocol; see [`binary`](super::binary).
     Binary { version: u8 },
-    /// The Redis protocol. The [`RedisFront`](super::redis::RedisFront) keeps the connection's `state`, and updates
-    /// `demand` whenever the state changes.
+    /// The Redis protocol. `state` is a handle to the connection's Redis state, which
+    /// [`RedisFront`](super::redis::RedisFront) owns. `demand` is a summary of that state for scheduling, updated
+    /// whenever the state changes.
     Redis { state: Ticket, demand: Demand },
 }
 
@@ -25,18 +26,19 @@ pub(super) struct Demand {
     pub(super) needs_login: bool,
 }
 
-/// The next action of a Redis connection. The connection's limits on requests and memory may still make it wait.
+/// The action that a Redis connection would like to take next. Its limits on requests and memory may still make it
+/// wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wish {
     /// Read more bytes from the client.
     #[default]
     Input,
     Turn,
-    /// The connection's commands must be processed even if it is over its limits. Either other clients' scripts wait
-    /// for this connection, or processing the commands frees memory.
+    /// The connection must be served even if it is over its limits. Either scripts of other clients are waiting for it,
+    /// or running its commands frees memory.
     UrgentTurn,
-    /// The connection waits for an answer, for a keyspace to be created, or for request capacity. Each of these events
-    /// schedules the connection again.
+    /// The connection is blocked until an answer arrives, a keyspace is created, or there is capacity for another
+    /// request. Each of these events schedules the connection again.
     Wait,
 }
 

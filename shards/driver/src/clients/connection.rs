@@ -32,8 +32,8 @@ pub enum Next {
     Turn,
     /// The connection waits for capacity: earlier requests must be answered, or the client must read its replies.
     Room,
-    /// The connection waits for the client to close it. Nothing more is sent, so the caller can shut down the sending
-    /// side. Input is discarded.
+    /// The final message has been sent, and the connection waits for the client to close it. The caller can shut down
+    /// the socket's sending side. Any input is discarded.
     Farewell,
     /// The connection is finished, and the caller must close it.
     Nothing,
@@ -60,12 +60,13 @@ pub(super) struct Connection {
     answer_bytes: usize,
     /// Bytes in the connection's buffers, as included in the shard's total.
     pub(super) buffered: usize,
-    /// The time from which the age of the connection's buffered bytes is measured: when its buffers became non-empty,
-    /// or when it last started a request.
+    /// The time since which the connection has buffered bytes without progress. It is reset when the buffers become
+    /// non-empty, and when the connection starts a request.
     pub(super) buffered_since: Instant,
     /// When reply bytes were last written to the client's socket.
     pub(super) sent_at: Instant,
-    /// True if requests were left unprocessed the last time that the event loop served this connection.
+    /// True if the event loop last stopped serving this connection because of a limit, so that its input may hold more
+    /// requests.
     pub(super) is_behind: bool,
     /// True if the connection is queued to have its replies sent or its reading resumed.
     /// [`Clients::next_listed`](super::Clients::next_listed) drains that queue.

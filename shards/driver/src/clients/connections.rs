@@ -48,13 +48,14 @@ pub(super) struct Connections {
     /// The connections whose replies have been held back since the last [`Connections::release_replies`], without
     /// duplicates.
     pub(super) held: Vec<Ticket>,
-    /// Requests that were decoded from a batch of gets and could not be answered from memory.
-    /// [`Connections::next_binary`] returns them one at a time. The queue holds the requests of at most one batch.
+    /// Gets that the fast path has decoded but could not answer from memory. They are run as regular requests, which
+    /// [`Connections::next_binary`] returns one at a time. The queue never holds more than one batch of decoded gets.
     pub(super) begun: VecDeque<ClientWork>,
     /// Replies whose latency is not recorded yet.
     pub(super) answered: Vec<Answered>,
     pub(super) answers: ReplyCounters,
-    /// Bytes of replies encoded since the last call of [`Connections::next_listed`].
+    /// Bytes of replies encoded since the event loop last collected replies for sending, with
+    /// [`Connections::next_listed`].
     pub(super) unflushed: usize,
     /// Bytes in the receive and send buffers of all connections.
     pub(super) buffered: usize,
@@ -67,8 +68,8 @@ pub(super) struct Connections {
     pub(super) counters: ClientCounters,
 }
 
-/// The progress of the one connection that the event loop is currently serving: how many requests it has started, and
-/// how many gets to decode in its next batch.
+/// Counters for the connection that the event loop is currently serving. They hold the number of requests started so
+/// far, and the number of gets to decode in the next batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TurnProgress {
     pub(super) begun: usize,
@@ -210,8 +211,8 @@ impl Connections {
     pub(super) fn remove(&mut self, client: Ticket) {
         let Some(connection) = self.all.remove(client) else { return };
         self.buffered -= connection.buffered;
-        // The remaining items of a partly started batch will never start, so remove its call, which could never
-        // complete.
+        // If a batch was only partly started, its remaining items will never run. Remove its entry in `calls`, which
+        // could never complete.
         let unfinished = connection.rest.and_then(|rest| self.calls.remove(rest.call));
         self.request_bytes -= unfinished.map_or(0, |call| call.bytes);
     }

@@ -44,18 +44,18 @@ pub trait LocalReads {
 #[derive(Debug)]
 pub struct OwnAnswer<'a> {
     pub reply: DataReply,
-    /// The cached checksum of the value that was found: see [`encode_own_copy`](rondo_protocol::wire::encode_own_copy).
+    /// A cache for the checksum of the returned value; see [`encode_own_copy`](rondo_protocol::wire::encode_own_copy).
     pub kept: Option<&'a AtomicU32>,
 }
 
 /// The protocol-specific part of [`Connections::take_gets`].
 pub(super) trait GetCodec {
-    /// True if this protocol submits a get as a regular request as soon as it cannot be answered from memory. If false,
-    /// such a get stays in the receive buffer and ends the current batch of gets.
+    /// Selects how a get is handled if it cannot be answered from memory. If true, it is submitted as a regular request
+    /// right away. If false, it stays in the receive buffer, and the fast path stops there.
     const BEGINS_REQUESTS: bool;
 
-    /// Decodes the gets at the front of `input` into `gets`, and returns their count. `keys` is scratch space for keys
-    /// that `input` does not hold in routed form (with their keyspace).
+    /// Decodes the gets at the front of `input` into `gets`, and returns their count. `keys` is scratch space for
+    /// prefixing each key with its keyspace, if the protocol does not send keys in that form.
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize;
 
     /// True if a get of the key with this token can be answered now. False if the get must wait for earlier commands of
@@ -66,8 +66,8 @@ pub(super) trait GetCodec {
 }
 
 impl Connections {
-    /// Consumes gets from the front of the receive buffer of `client`, and returns their number. Gets that cannot be
-    /// answered from memory and become regular requests are queued in `self.begun`.
+    /// Runs the fast path for the gets at the front of the receive buffer of `client`. Returns how many it has
+    /// consumed. If a consumed get cannot be answered from memory, it is queued in `self.begun` as a regular request.
     pub(super) fn take_gets<C: GetCodec>(
         &mut self,
         client: Ticket,
@@ -115,8 +115,8 @@ impl Connections {
                     awaits_other_shard = true;
                     continue;
                 }
-                // End the batch here: a request started on this shard may immediately produce a large answer, so the
-                // next get waits for it.
+                // Stop decoding gets here. This get becomes a request on this shard, and may immediately produce a
+                // large answer. The next get must wait for that answer.
                 is_cut = true;
                 break;
             };

@@ -19,7 +19,8 @@ pub struct ClientGreeting {
     pub client_name: String,
 }
 
-/// Decodes and checks a client's first frame. `entrance` describes how the client connected.
+/// Decodes and checks a client's first frame, which must be `HELLO`, and authenticates the client. `entrance` describes
+/// how the client connected.
 ///
 /// # Errors
 /// If the client is refused, returns the request id and the error to send before closing the connection.

@@ -1,8 +1,8 @@
 //! Combines the replies to a client's gets into one socket write, even if another shard answers some of the gets.
 //!
-//! A client that does not know the ring sends gets for the keys of all shards on one connection. This shard answers the
-//! gets of its own keys immediately, and forwards the others. Sending the early replies separately would cost more than
-//! the forwarding does. So they are held until another shard's first answer arrives, or until the next tick.
+//! A client that is not token-aware sends the gets for all shards on one connection. This shard answers the gets for
+//! its own keys immediately, and forwards the others. An extra socket write for the early replies would cost more than
+//! the forwarding does. So they are held until the first forwarded get is answered, or until the next timer tick.
 
 use rondo_protocol::ring::{Token, shard_of};
 use rondo_protocol::ticket::Ticket;

@@ -9,14 +9,15 @@ use rondo_protocol::limits::{
 
 use crate::outgoing::KEPT_BYTES_MAX;
 
-/// Maximum bytes per client connection, counting its requests in progress, their expected replies, and its unsent
-/// replies. At the limit the connection starts no further request.
+/// Maximum memory per client connection, in bytes. It covers the requests in progress, their expected replies, and
+/// unsent replies. At the limit the connection starts no further request.
 ///
-/// The same limit applies to the reply bytes encoded in one event loop turn. Copying and checksumming that much takes
-/// about half a millisecond.
+/// The same limit applies to the reply bytes encoded in one event-loop iteration. Copying and checksumming that much
+/// takes about half a millisecond.
 pub const CONNECTION_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum bytes in the receive and send buffers of all connections: five times the maximum frame size. Above the
-/// limit, the shard closes the connection with the largest product of its buffered bytes and their age.
+/// Maximum total bytes in the receive and send buffers of a shard's connections: five times the maximum frame size.
+/// Above the limit, the shard evicts a connection. It picks the one for which buffered bytes times their age is
+/// largest.
 pub const BUFFERED_BYTES_MAX: usize = 5 * FRAME_BODY_BYTES_MAX;
 /// Threshold of memory pressure, in buffered bytes. Above it, connections with unsent replies start no further
 /// requests, and slow clients are closed sooner.
@@ -47,15 +48,15 @@ pub const STALL_LIMIT: Duration = REQUEST_TIMEOUT_MAX;
 pub const STALL_LIMIT_SHORT: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// How long a connection stays open after its last message, so that the client can read it.
 pub const ENDING_LIMIT: Duration = Duration::from_secs(1);
-/// How long a connection stays open after its last message while the node shuts down. The shutdown has to wait for this
-/// time.
+/// How long a connection stays open after its last message when the node is shutting down. It is short because it
+/// delays the shutdown.
 pub const ENDING_LIMIT_AT_STOP: Duration = Duration::from_millis(250);
 /// Maximum number of keys that `KEYS` and `DBSIZE` examine. These commands are meant for operators' tools, and they
 /// slow down other requests.
 pub const REDIS_LIST_KEYS_MAX: usize = 100_000;
-/// Time limit of `KEYS` and `DBSIZE`, equal to the default request timeout. A limit on the number of keys alone would
-/// not bound their time. They list keys page by page, and a page can hold few keys when nodes are busy or most keys
-/// belong to other keyspaces.
+/// Time limit of `KEYS` and `DBSIZE`, equal to the default request timeout. Limiting the number of keys would not bound
+/// the running time. Keys are listed in pages, and a page may be nearly empty if nodes are busy or most keys belong to
+/// other keyspaces.
 pub const REDIS_LIST_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// How long `FLUSHDB` keeps deleting keys before it stops and tells the client to repeat the command. Equal to the
 /// maximum request timeout.
@@ -68,16 +69,16 @@ pub const REDIS_REPEAT_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long the first command on a Redis database waits for its keyspace to be created. Equal to the default request
 /// timeout.
 pub const KEYSPACE_CREATED_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
-/// Maximum number of unanswered writes by Lua scripts on one key. It is twice the number of writes that the shard that
-/// owns the key can apply in one Paxos attempt.
+/// Maximum number of writes that Lua scripts may have in flight on one key. It is twice the number of writes that fit
+/// into one Paxos attempt.
 pub const SCRIPT_CHANGES_MAX: usize = 2 * REGISTER_CLIENTS_MAX;
 /// Maximum number of scripts in a single-key transaction. The interpreter runs them back to back, which blocks other
 /// clients' scripts for 30 ms if each uses up its instruction budget.
 pub const SCRIPTS_TOGETHER_MAX: usize = 100;
 /// Maximum commands in a single-key transaction that contains scripts. The interpreter runs all of them back to back.
 pub const SCRIPT_TRANSACTION_COMMANDS_MAX: usize = 1024;
-/// Limits the work of a single-key transaction: the maximum total bytes of values that its commands may process. A CPU
-/// core copies that much in a fraction of a second.
+/// Maximum total bytes of values that the commands of one single-key transaction may process. This bounds the
+/// transaction's CPU time: a core copies that much in a fraction of a second.
 pub const TRANSACTION_WORK_BYTES_MAX: usize = 1024 * VALUE_BYTES_MAX;
 /// Maximum queued or in-progress operations per Redis connection. At the limit no further command is parsed.
 pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
@@ -86,14 +87,14 @@ pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
 /// Size of a buffer that holds the keys of consecutive `SET` commands, in bytes: enough for a typical pipeline.
 pub const KEY_ARENA_BYTES: usize = 512;
-/// Maximum number of Redis operations on one key that are combined into one request. Equal to the number of requests
-/// that a connection may start before the event loop moves on to other connections.
+/// Maximum number of Redis operations on one key that are combined into one request. The value matches the fairness
+/// limit: the number of requests that a connection may start before others are served.
 pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
 /// Maximum total reply bytes when several Redis operations on one key are combined into one request. The first
 /// operation is always included, whatever its size. Operations that do not fit are left to the next request.
 pub const JOINED_REPLY_BYTES_MAX: usize = 32 * 1024;
-/// Limits the work of a request that combines several Redis operations on one key: the maximum total bytes of values
-/// that they may process. That much takes a few milliseconds of CPU time.
+/// Maximum total bytes of values that may be processed when several Redis operations on one key are combined into one
+/// request. This bounds the request's CPU time to a few milliseconds.
 pub const JOINED_WORK_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 /// How long a Redis client may leave its replies unread before the server starts buffering its input (read-ahead). Such
 /// a client may still be writing a long pipeline.

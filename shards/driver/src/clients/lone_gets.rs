@@ -56,8 +56,8 @@ impl Connections {
         }
         if let Some(connection) = self.all.get_mut(client) {
             connection.in_flight -= 1;
-            // The connection's task is waiting for input. Wake it, so that it notices if the connection has ended or
-            // must wait for capacity.
+            // Wake the connection's async task, which is blocked reading the socket. It must recheck whether the
+            // connection has ended or has reached a limit.
             self.list(client);
             self.room(client);
             self.take_received(client, now);

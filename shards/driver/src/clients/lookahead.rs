@@ -6,8 +6,8 @@
 
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-/// The number of gets to decode and prefetch in the next batch, from 1 to [`FETCHED_TOGETHER_MAX`]. It is reset to the
-/// maximum whenever the event loop starts serving a connection.
+/// The number of pipelined gets to decode and prefetch together in the next batch, from 1 to [`FETCHED_TOGETHER_MAX`].
+/// It is reset to the maximum whenever the event loop starts serving a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lookahead(usize);
 
@@ -22,8 +22,8 @@ impl Lookahead {
         self.0
     }
 
-    /// Adapts the batch size after a batch in which `answered` gets were served from memory. `is_cut` is true if the
-    /// batch ended early, at a get that could not be served from memory.
+    /// Adjusts the size of the next batch of gets, based on the last one. `answered` is the number of gets that were
+    /// served from memory. `is_cut` is true if a get that could not be served from memory ended the batch early.
     #[inline]
     pub(super) fn note_batch(&mut self, answered: usize, is_cut: bool) {
         let wanted = if is_cut { 2 * answered } else { self.0 + answered };

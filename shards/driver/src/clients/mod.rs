@@ -78,7 +78,7 @@ pub struct Clients {
     redis: RedisFront,
 }
 
-/// A client's request that the connection layer cannot answer itself, and returns to its caller to carry out.
+/// A client request that the connection layer cannot answer itself. The layer's caller must carry it out.
 #[derive(Debug)]
 pub enum ClientWork {
     /// A data request, to be passed to the shard that owns the key. Answered with [`Clients::answer`].
@@ -136,7 +136,7 @@ impl Clients {
         self.connections.refuse(now, |out| out.extend_from_slice(message))
     }
 
-    /// The event that `client` waits for.
+    /// Returns what the connection `client` is waiting for, such as more input or free capacity.
     pub fn next(&self, client: Ticket) -> Next {
         let Connections { all, .. } = &self.connections;
         all.get(client).map_or(Next::Nothing, |connection| connection.next(self.connections.is_under_pressure()))
@@ -155,7 +155,8 @@ impl Clients {
         self.take_received(client, now);
     }
 
-    /// Starts serving `client` with the bytes that were read into the buffer from [`Clients::room`].
+    /// Starts serving `client` after a socket read. The caller must have read the bytes into the buffer that
+    /// [`Clients::room`] returned.
     pub fn take_received(&mut self, client: Ticket, now: Instant) {
         let fresh = self.connections.take_received(client, now);
         if let Some(mut redis) = self.redis.client(&mut self.connections, client, now) {
@@ -163,9 +164,11 @@ impl Clients {
         }
     }
 
-    /// Postpones the input of `client` if it is exactly one get in the binary protocol, so that the key is looked up in
-    /// a batch with other connections' keys. Returns true if the get was postponed. The caller must then stop serving
-    /// this connection, and call [`Clients::next_postponed`] before it sends replies.
+    /// Postpones a lone get, so that its key can be looked up in one batch with the keys of other connections. This
+    /// applies only if the input of `client` is exactly one get in the binary protocol.
+    ///
+    /// Returns true if the get was postponed. The caller must then stop serving this connection, and call
+    /// [`Clients::next_postponed`] before it sends replies.
     pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         self.connections.postpone(client, now)
     }
@@ -185,9 +188,11 @@ impl Clients {
         })
     }
 
-    /// Returns the next request of `client`. Gets that can be answered from this shard's in-memory objects (`own`) are
-    /// answered directly and not returned. `None` means that the caller must stop serving this connection for now.
-    /// [`Clients::next`] then tells what the connection waits for.
+    /// Returns the next request of `client` for the caller to carry out. Gets are answered directly instead if `own`,
+    /// the shard's in-memory data, can serve them.
+    ///
+    /// On `None`, the caller must stop serving this connection. [`Clients::next`] then returns what the connection is
+    /// waiting for.
     pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         let Some(mut redis) = self.redis.client(&mut self.connections, client, now.instant) else {
             let asked = self.connections.next_binary(client, now, own);
@@ -209,8 +214,8 @@ impl Clients {
         self.connections.calls.prefetch(Destination::from_origin(origin).call);
     }
 
-    /// Prepares for an answer from another shard by prefetching the request's state and the returned object. The object
-    /// needs prefetching because it is in another CPU core's cache.
+    /// Prefetches into the CPU cache the data needed to process an answer from another shard. This covers the request's
+    /// state, and the returned object, which is still in the other core's cache.
     #[inline]
     pub fn prefetch_remote_call(&self, origin: Origin, reply: &DataReply) {
         self.prefetch_call(origin);
@@ -282,9 +287,11 @@ impl Clients {
         self.connections.sent(client, bytes, now);
     }
 
-    /// If the buffers exceed their limit, evicts and returns the connection that has buffered the most bytes for the
-    /// longest time. Call it at the end of each event loop turn, after sending, until it returns `None`. The caller
-    /// must close each returned connection's socket.
+    /// Evicts and returns one connection if the shard's buffers exceed their limit. It picks the one for which buffered
+    /// bytes times their age is largest.
+    ///
+    /// Call it after sending, at the end of each event-loop iteration, until it returns `None`. The caller must close
+    /// each returned connection's socket.
     pub fn take_largest(&mut self, now: Instant) -> Option<Ticket> {
         let client = self.connections.largest(now)?;
         self.evict(client, now);
@@ -330,8 +337,8 @@ impl Clients {
         self.connections.release_replies();
     }
 
-    /// True if the caller needs to call [`Clients::take_repeated`]. That is the case while requests await a retry, or
-    /// while Redis connections wait to be woken periodically.
+    /// True if the caller needs to keep calling [`Clients::take_repeated`]. That is the case while requests await a
+    /// retry, or while Redis connections depend on its periodic wake-ups.
     pub fn has_repeated(&self) -> bool {
         !self.connections.repeated.is_empty() || self.redis.needs_ticks()
     }
@@ -343,9 +350,10 @@ impl Clients {
         self.connections.take_repeated(now)
     }
 
-    /// Closes and returns the connections that are stalled or whose time to read their final message is up. Also times
-    /// out overdue waits of Redis connections. Call it a few times a second, and close the returned connections'
-    /// sockets.
+    /// Evicts and returns the connections that have timed out. Their client is either stalled, or has not closed the
+    /// connection in time after the final message. Also checks the timeouts of waiting Redis commands.
+    ///
+    /// Call it a few times a second, and close the sockets of the returned connections.
     pub fn take_stalled(&mut self, now: Instant) -> Vec<Ticket> {
         self.redis.sweep(&mut self.connections, now);
         let stalled = self.connections.stalled(now);
@@ -383,15 +391,15 @@ impl Clients {
         self.redis.node_facts()
     }
 
-    /// Marks as new each of the `keyspaces` that is missing from the previous list, `former`. Redis commands on a new
-    /// keyspace wait, because other shards may not know it yet.
+    /// Makes Redis commands wait for newly created keyspaces, which other shards may not know yet. A keyspace is new if
+    /// it is in `keyspaces` but not in the previous list, `former`.
     pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
         let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
     }
 
-    /// Sets the keyspaces that are ready for requests. The caller must ensure that every shard of the node learns of
-    /// these keyspaces before a request for them reaches it. Each keyspace gets its own request counters.
+    /// Sets the keyspaces that are ready for requests, and gives each its own request counters. The caller must ensure
+    /// that no shard of the node receives a request for one of them before it knows that keyspace.
     pub fn set_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
         self.connections.answers.add_keyspaces(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
         let databases = &mut self.redis.node_facts().databases;

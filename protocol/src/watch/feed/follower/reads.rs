@@ -1,8 +1,9 @@
-//! Reads the keys that a feed's streams have reported as changed. Each key is read at the replica that reported it.
+//! Fetches the current state of the keys that shards have reported to a change feed. Each key is read at the replica
+//! that reported it.
 //!
-//! A key normally has one read in progress at a time. If that read is slow, a read at another replica may run
-//! concurrently. The first result is accepted, and the other one is discarded. So each accepted read began after the
-//! previous accepted read ended, and cannot return an older state.
+//! A key normally has one read in progress at a time. If that read is slow, a second read may start at another replica.
+//! The first result to arrive is accepted, and the other is discarded. So each accepted read starts after the previous
+//! one has ended, and cannot return an older state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,21 +17,22 @@ use crate::wire::DataAnswer;
 
 #[derive(Debug)]
 pub(super) struct Reads {
-    /// For each key, the change notifications that still require a read of the key. A key has at most two notifications
-    /// from each stream (the sequence of replies from one shard).
+    /// The change notifications that are still waiting for their key to be read, by key. Each shard's stream of replies
+    /// contributes at most two notifications per key.
     notices: BTreeMap<ObjectKey, Vec<Notice>>,
     queues: BTreeMap<StreamId, ReadQueue>,
     /// The reads that await a reply, including those whose result will be discarded.
     in_progress: BTreeMap<FollowerRequestId, KeyRead>,
-    /// The ID of the latest read that counts as slow; all earlier reads count as slow too. While a slow read is in
-    /// progress, its key may also be read at another replica.
+    /// Reads with an ID up to this one count as slow. While a slow read is in progress, a second read of its key may
+    /// start at another replica.
     slow_upto: FollowerRequestId,
-    /// A cache of the last accepted state of recently read keys: the digest of the stored state, and the digest of its
-    /// live values.
+    /// A cache of the last known state of recently read keys. Each entry holds two digests: one of the whole stored
+    /// object, and one of only its live values.
     states: BTreeMap<Token, (u64, u64)>,
     /// The keys of the `states` cache, oldest first, which is the order of eviction.
     order: VecDeque<Token>,
-    /// The memory budget in bytes: half for the `states` cache, and half for values in transit.
+    /// The memory budget in bytes. Half is for the `states` cache, and half for the values that the reads in progress
+    /// will return.
     memory_bytes: usize,
     /// The size in bytes of the largest recent read result.
     value_bytes: usize,
@@ -40,17 +42,17 @@ pub(super) struct Reads {
 struct Notice {
     stream: StreamId,
     batch: u64,
-    /// The digest that the replica reported for the key. `None` if the key comes from a listing, in which case any
-    /// state of the key will do.
+    /// The digest that the replica reported for the key. `None` if the key comes from the initial listing of existing
+    /// keys. Any known state of the key then makes a read unnecessary.
     digest: Option<u64>,
     stage: NoticeStage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum NoticeStage {
-    /// The changed key is queued to be read at the shard that reported it.
+    /// The changed key is waiting in the read queue of the shard that reported it.
     Queued,
-    /// The notification is waiting for another read of the same key to finish.
+    /// The changed key cannot be read yet, because another read of it is in progress.
     Parked,
     Reading(FollowerRequestId),
 }
@@ -76,8 +78,8 @@ struct KeyRead {
 pub(super) struct AcceptedKey {
     pub(super) key: ObjectKey,
     pub(super) is_event: bool,
-    /// The change notifications that this read resolves. Each pair identifies the shard reply that contained a
-    /// notification: the stream that the reply belongs to, and the reply's sequence number.
+    /// The change notifications that this read resolves. Each is identified by the reply in which it arrived, as a pair
+    /// of the shard's stream and the reply's sequence number.
     pub(super) covered: Vec<(StreamId, u64)>,
 }
 
@@ -87,8 +89,8 @@ impl Reads {
         Reads { notices, queues, in_progress, slow_upto, states, order, memory_bytes, value_bytes: VALUE_BYTES_MAX }
     }
 
-    /// Adds a notification that `key` has changed. Returns false if no additional read is needed, because the state is
-    /// already known or a read is already queued.
+    /// Records a notification that `key` has changed, and queues a read of the key. Returns false if no new read is
+    /// needed, because the reported state is already known or a read is already queued.
     pub(super) fn add(&mut self, stream: StreamId, batch: u64, key: ObjectKey, digest: Option<u64>) -> bool {
         let state = self.states.get(&key.token());
         if state.is_some_and(|(known, _)| digest.is_none_or(|digest| digest == *known)) {
@@ -97,8 +99,9 @@ impl Reads {
         let notices = self.notices.entry(key.clone()).or_default();
         let is_unread =
             |notice: &&mut Notice| notice.stream == stream && !matches!(notice.stage, NoticeStage::Reading(_));
-        // Merge the notification into the unread earlier one from the same stream. The earlier reply batch stays open
-        // until the key is read, which also holds back this batch.
+        // This stream has already reported the key, and the read has not started, so one read serves both
+        // notifications. Replies are completed in order, so the feed cannot advance past either reply until the key is
+        // read.
         if let Some(earlier) = notices.iter_mut().find(is_unread) {
             earlier.digest = digest;
             return false;
@@ -108,8 +111,8 @@ impl Reads {
         true
     }
 
-    /// Starts the key reads that are due, and returns their requests. `last_id` is the ID of the follower's last
-    /// request.
+    /// Starts the key reads that are due, and returns their requests. Request IDs are allocated by incrementing
+    /// `last_id`.
     pub(super) fn take_due(&mut self, last_id: &mut FollowerRequestId, now: Instant) -> Vec<FollowerRequest> {
         while let Some((id, read)) = self.first_quick().filter(|(_, read)| read.asked_at + WATCH_READ_SLOW_AFTER <= now)
         {
@@ -202,7 +205,8 @@ impl Reads {
         self.queues.values_mut().for_each(|queue| *queue = ReadQueue { reads: queue.reads, ..ReadQueue::default() });
     }
 
-    /// Drops the pending notifications that come from listing the existing keys, and keeps those of changes.
+    /// Drops the pending reads for keys that came from the initial listing. Reads for keys that were reported as
+    /// changed are kept.
     pub(super) fn cancel_listings(&mut self) {
         self.queues.retain(|stream, _| !stream.is_listing);
         self.notices.retain(|_, notices| {
@@ -229,8 +233,7 @@ impl Reads {
         Some(read)
     }
 
-    /// Puts the change notifications of `key` back into the queues of keys to read. Only notifications whose stage
-    /// satisfies `is_due` are requeued.
+    /// Queues `key` to be read again, once for each of its change notifications whose stage satisfies `is_due`.
     fn requeue(&mut self, key: &ObjectKey, is_due: impl Fn(NoticeStage) -> bool) {
         for notice in self.notices.get_mut(key).into_iter().flatten().filter(|notice| is_due(notice.stage)) {
             notice.stage = NoticeStage::Queued;

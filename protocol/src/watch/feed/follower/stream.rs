@@ -1,7 +1,8 @@
-//! The progress of a change feed at one shard.
+//! The progress of a change feed on one shard.
 //!
-//! The next request is sent without waiting for the keys in the previous reply to be read. So a stream has two
-//! positions: the one from which it requests changes, and the one up to which all changed keys have been read.
+//! A shard reports changed keys, and the feed then reads each of them. The feed requests more changes without waiting
+//! for these reads. So it tracks two positions: how far it has received changes, and how far it has read all the
+//! changed keys.
 
 use core::num::NonZeroU16;
 use std::collections::VecDeque;
@@ -25,25 +26,24 @@ pub(super) struct StreamId {
 pub(super) struct FeedStream {
     /// The number of shards of the node.
     pub(super) shards: NonZeroU16,
-    /// The feed's position in this shard's changes, as of the last reply received. The next request continues from
-    /// here.
+    /// How far the feed has received this shard's changes. The next request continues from this position.
     pub(super) ahead: StreamPlace,
-    /// The feed's position in this shard's changes, counting only fully processed replies. Every changed key reported
-    /// before this position has been read.
+    /// How far the feed has fully processed this shard's changes. Every key that the shard reported before this
+    /// position has been read.
     pub(super) done: StreamPlace,
-    /// The replies from this shard that the feed has received but not fully processed, oldest first. They cover the
-    /// changes between the positions `done` and `ahead`.
+    /// The shard's replies that are received but not fully processed, oldest first. They cover the changes from
+    /// position `done` to position `ahead`.
     batches: VecDeque<ReplyBatch>,
     last_batch: u64,
-    /// The memory, in bytes, of the notifications whose keys have not been read yet.
+    /// The memory, in bytes, used by the change notifications that are still waiting for their key to be read.
     open_bytes: usize,
     /// The request in progress, and when it was sent.
     pub(super) asked: Option<(FollowerRequestId, Instant)>,
-    /// True if the feed has caught up with this shard's changes at least once in this epoch. Until then, requests ask
-    /// the shard to answer without waiting for new changes.
+    /// True if the feed has caught up with this shard at least once in the current topology epoch. Until then it uses
+    /// no long polling, so that the shard answers immediately.
     pub(super) is_answered: bool,
-    /// The time as of which the feed is up to date with this shard: every change that the shard had stored by then has
-    /// been read. It is valid only in the current epoch, and only while no ring change is in progress.
+    /// The feed has read every change that this shard had stored by this time. The value is valid only in the current
+    /// topology epoch, and only while no ring change is in progress.
     pub(super) caught_up: Option<Instant>,
     pub(super) failures: Option<Failures>,
 }
@@ -52,7 +52,7 @@ pub(super) struct FeedStream {
 pub(super) struct StreamPlace {
     pub(super) position: Bytes,
     pub(super) watermark: Option<Watermark>,
-    /// True if the listing of the shard's existing keys is complete at this point of the feed.
+    /// True if this position is the end of the initial listing of the shard's keys.
     pub(super) is_end: bool,
 }
 
@@ -82,11 +82,11 @@ impl FeedStream {
         }
     }
 
-    /// Rewinds this shard's stream of changes to the point up to which all changed keys have been read.
+    /// Rewinds the feed on this shard to the last fully processed reply, whose keys have all been read.
     ///
-    /// After a ring change `keeps_position` must be false. The stream then discards the shard's opaque resume position,
-    /// and resumes from a time (its watermark) instead. The old position may belong to an unfinished store scan, and
-    /// continuing that scan would miss the virtual nodes that the shard has gained.
+    /// After a ring change, `keeps_position` must be false. The feed then discards the shard's opaque resume token, and
+    /// resumes from a time instead. The token may point into an unfinished scan of the store. Continuing that scan
+    /// would miss the virtual nodes that the shard has gained.
     pub(super) fn rewind(&mut self, keeps_position: bool) {
         let mut stream = FeedStream::new(self.shards, self.done.watermark);
         if keeps_position {
@@ -95,16 +95,16 @@ impl FeedStream {
         *self = FeedStream { failures: self.failures, ..stream };
     }
 
-    /// True if the feed may send its next request to this shard. `reply_bytes` is the maximum size of a reply. No
-    /// request is sent while the notifications with unread keys take that many bytes or more.
+    /// True if the feed may send its next request to this shard. For backpressure, it sends none while the unprocessed
+    /// change notifications take `reply_bytes` or more. That is the maximum size of one reply.
     pub(super) fn is_ready(&self, reply_bytes: usize) -> bool {
         self.asked.is_none() && !self.ahead.is_end && self.open_bytes < reply_bytes
     }
 
-    /// Records a reply that the feed has received from this shard, and returns the reply's sequence number.
+    /// Records a reply from this shard, and returns the reply's sequence number.
     ///
-    /// `asked_at` is the time at which the request was sent. Once a complete reply is processed, the feed counts as up
-    /// to date with the shard as of that time (`caught_up`). Pass `None` if the reply must not have that effect.
+    /// `asked_at` is the time at which the request was sent. If the reply has the status `Complete`, `caught_up`
+    /// advances to that time once the reply's keys are read. Pass `None` to leave `caught_up` unchanged.
     pub(super) fn add_reply(
         &mut self,
         reply: &ChangesReply,
@@ -120,8 +120,8 @@ impl FeedStream {
             watermark: watermark.or(self.ahead.watermark),
             is_end: is_listing && is_complete,
         };
-        // Replace the last batch if all its keys have been read, so that there are never more batches than unread
-        // notifications.
+        // Drop the previous reply's entry if all its keys have been read. The length of `batches` is then bounded by
+        // the number of keys still to be read.
         let replaced =
             self.batches.back().is_some_and(|batch| batch.open == 0).then(|| self.batches.pop_back()).flatten();
         let caught_up = asked_at.filter(|_| is_complete).or(replaced.and_then(|batch| batch.caught_up));
@@ -130,15 +130,15 @@ impl FeedStream {
         self.last_batch
     }
 
-    /// Records that the latest reply contains one more notification whose key must be read. `cost` is its memory in
+    /// Counts one more changed key to be read for the latest reply. `cost` is the memory of the key's notification, in
     /// bytes.
     pub(super) fn open(&mut self, cost: usize) {
         self.batches.back_mut().into_iter().for_each(|batch| batch.open += 1);
         self.open_bytes += cost;
     }
 
-    /// Records that the key of one change notification has been read. `number` is the sequence number of the reply that
-    /// contained the notification, and `cost` is the notification's memory in bytes.
+    /// Records that a changed key has been read. `number` is the sequence number of the reply that reported the key.
+    /// `cost` is the memory of the key's notification, in bytes.
     pub(super) fn close(&mut self, number: u64, cost: usize) {
         let Ok(index) = self.batches.binary_search_by_key(&number, |batch| batch.number) else { return };
         self.batches[index].open -= 1;
@@ -148,8 +148,8 @@ impl FeedStream {
         }
     }
 
-    /// Advances `done` past the oldest replies whose changed keys have all been read, and removes these replies. Stops
-    /// at the first reply with an unread key. Returns true if any reply was removed.
+    /// Removes the fully processed replies from the front of the queue, and advances `done` past them. A reply is fully
+    /// processed once every key in it has been read. Returns true if any reply was removed.
     pub(super) fn advance(&mut self) -> bool {
         let count = self.batches.iter().take_while(|batch| batch.open == 0).count();
         for batch in self.batches.drain(..count) {

@@ -1,5 +1,5 @@
-//! Serves a Redis connection once: parses its commands, and starts or defers each one. The commands' operations collect
-//! in per-key queues (lanes), which are then submitted as requests.
+//! Parses the commands of a Redis connection, and starts or defers each one. A command's operations are appended to
+//! per-key queues (lanes), from which they are later submitted as requests.
 
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;
@@ -14,17 +14,16 @@ use crate::clients::{ClientWork, LocalReads};
 /// The outcome of an attempt to start the next command of a Redis connection.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// The command has started. The variant holds the request that the caller must carry out for the command, if there
-    /// is one.
+    /// The command has started. Holds the request, if any, that the caller must carry out for it.
     Begun(Option<ClientWork>),
-    /// The command is incomplete, or has to wait.
+    /// No command was started. The next one has not fully arrived, or has to wait.
     Stopped,
 }
 
 #[derive(Debug)]
 enum NextCommand {
     Arguments(Arguments),
-    /// Input was consumed, but produced no command for the Redis session to handle.
+    /// Input was processed without yielding a command to run, for example gets that the fast path has answered.
     Handled,
     Incomplete,
 }
@@ -148,7 +147,8 @@ impl RedisClient<'_> {
         self.state.session.handle(arguments, (&moment, &self.shared.node), is_allowed, reply)
     }
 
-    /// Performs the action that the Redis session has returned for a command.
+    /// Carries out a parsed Redis command, or defers it if it must wait. `step` describes the action that the command
+    /// requires.
     fn take_step(&mut self, step: Step, now: Now, view: &ClusterView) -> Progress {
         if self.must_wait(&step) {
             return self.hold(Held::Step(step));
@@ -181,8 +181,8 @@ impl RedisClient<'_> {
                 self.connection().principal = Principal::Anonymous;
                 self.state.input.parser.restrict(self.state.session.needs_login());
             }
-            // Whether a password may be accepted depends on the socket, which is gone. Drop the later commands too,
-            // because they are meant to run as the user who was logging in.
+            // The socket is closed, so the login cannot be checked: accepting a password depends on how the client is
+            // connected. Drop the later commands too, because they are meant to run as the new user.
             (Step::Login(..), _) if self.connection().is_detached() => self.drop_input(),
             (Step::Login(login, hello), _) => {
                 return Progress::Begun(Some(ClientWork::RedisLogin(Box::new((login, hello)))));
@@ -191,15 +191,16 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    /// True if the parsed Redis command `step` must wait for earlier commands to be answered, regardless of which keys
-    /// it uses.
+    /// True if the parsed Redis command `step` must wait until earlier commands are answered. Waiting for earlier
+    /// operations on the same key is not decided here.
     fn must_wait(&self, step: &Step) -> bool {
         let state = &*self.state;
         match step {
-            // An `EVALSHA` may refer to a script that an earlier command is still loading.
+            // Wait for an earlier script command, which may still be loading the script that an `EVALSHA` refers to.
             Step::Script(_) => state.task.is_some() || state.transaction.is_some() && !state.lanes.is_empty(),
             Step::List(_) | Step::Flush(_) => !state.replies.is_empty(),
-            // The transaction may contain scripts, so it also waits for the running task.
+            // The transaction may contain scripts. So, like a script, it waits for any running script, key listing or
+            // flush.
             Step::Execute(_) => state.task.is_some(),
             _ => false,
         }

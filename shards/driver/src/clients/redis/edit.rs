@@ -17,8 +17,7 @@ pub(super) const MADE: &[u8] = b"made";
 const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: it exceeds the limits for one key (8 \
     MiB of replies, 1 GiB of values processed)";
 
-/// One Redis command, wrapped as a function that the protocol core applies to the content of a register (a linearizable
-/// key).
+/// One Redis command, wrapped as a function that atomically updates a register (a linearizable key).
 #[derive(Debug)]
 pub(super) struct KeyEdit {
     pub(super) command: KeyCommand,
@@ -39,7 +38,8 @@ pub(super) struct JoinedEdit {
 #[derive(Debug)]
 pub(super) struct TransactionEdit {
     pub(super) queued: Vec<Queued>,
-    /// The version that `WATCH` requires the register to have; `None` if any version will do.
+    /// The version that the key had at `WATCH`. The transaction runs only if the key still has it. `None` if the key is
+    /// not watched.
     pub(super) watched: Option<[u64; 2]>,
     pub(super) lifetimes: Lifetimes,
     pub(super) protocol: Protocol,
@@ -113,7 +113,7 @@ impl Edit for TransactionEdit {
                         is_written |= request.apply(&moment, &mut state, self.protocol, &mut out);
                     }
                 }
-                // The interpreter carries out transactions with scripts.
+                // Nothing to do here: a transaction that contains scripts is run by the script interpreter instead.
                 Queued::Script(_) => {}
             }
             if FRAME_BODY_BYTES_MAX < out.len() || TRANSACTION_WORK_BYTES_MAX < work {
@@ -184,9 +184,8 @@ pub(super) fn split_replies(mut replies: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Extracts the key's version for `WATCH` from the answer to a get. For a key with a value, the version is that value's
-/// timestamp and writer. For a key without a value, it is `[trace, 0]`, where `trace` is a number that changes with
-/// each write to the register.
+/// Extracts the version that `WATCH` compares from the answer to a get. If the key has a value, the version is that
+/// value's timestamp and writer. Otherwise it is `[trace, 0]`, where `trace` changes with each write to the key.
 pub(super) fn version_in(answer: &DataReply) -> [u64; 2] {
     match answer {
         DataReply::Found { object, .. } => [object.newest().hlc.0, object.newest().actor.to_u64()],
@@ -219,11 +218,10 @@ fn state_of(held: &Held) -> KeyState {
     KeyState { value: held.value.clone(), expires_at: held.expires_at.map(Hlc::millis) }
 }
 
-/// Converts a key's Redis state to the content to store in its register.
+/// Converts a key's state after a Redis command into the content to store in its register (a linearizable key).
 ///
-/// An unchanged value keeps its buffer, because the protocol core recognises an unchanged value by its buffer. A new
-/// value is copied out of the connection's receive buffer. Without the copy, the long-lived value would keep that whole
-/// buffer in memory.
+/// An unchanged value keeps its buffer, because the register code detects an unchanged value by its address. A new
+/// value is copied. Otherwise the long-lived value would keep the connection's whole receive buffer in memory.
 fn held_of(state: KeyState, is_written: bool, before: Held) -> Held {
     let is_same = |value: &Bytes| {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))

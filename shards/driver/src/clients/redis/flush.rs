@@ -33,7 +33,7 @@ pub(super) struct Flush {
     flushed: Flushed,
     /// The remaining keyspaces; the first is being emptied.
     keyspaces: Vec<(Bytes, ConflictPolicy)>,
-    /// The key listing cursor at which the page of keys currently being flushed starts.
+    /// The listing cursor for the current page of keys to delete.
     cursor: KeyCursor,
     /// The key listing cursor at which the next page of keys to flush starts.
     next: KeyCursor,
@@ -149,7 +149,8 @@ fn done() -> TaskProgress {
     TaskProgress::Reply(b"+OK\r\n".to_vec())
 }
 
-/// True if a delete or key listing should be retried, because it was refused or may have failed while nodes were busy.
+/// True if a delete or key listing should be retried. That is the case if its outcome is unknown, or if it was refused
+/// for a transient reason such as overload.
 fn is_worth_repeating(answer: &DataReply) -> bool {
     match answer {
         DataReply::Unknown { .. } => true,

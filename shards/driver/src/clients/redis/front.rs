@@ -29,7 +29,7 @@ pub(in crate::clients) struct RedisFront {
 /// The state that the Redis connections of a shard share.
 #[derive(Debug, Default)]
 pub(super) struct SharedState {
-    /// The facts about the node that are reported to clients.
+    /// The information about this node that Redis commands report to clients.
     pub(super) node: NodeFacts,
     /// True if the node is draining and starts no commands of Redis Cluster clients.
     pub(super) is_leaving: bool,
@@ -38,10 +38,10 @@ pub(super) struct SharedState {
     pub(super) awaited: Vec<String>,
     /// Connections that wait for request capacity, to be woken at the next tick.
     pub(super) without_room: Vec<Ticket>,
-    /// Connections whose client has disconnected but whose commands are unfinished. Each is woken on every tick and
-    /// whenever one of its requests is answered.
+    /// Connections that still have commands to run although the client has disconnected. Each is woken on every timer
+    /// tick, and whenever one of its requests is answered.
     detached: Vec<Ticket>,
-    /// Connections of disconnected clients that have been woken and can continue their commands.
+    /// Connections that are ready to continue their commands although the client has disconnected.
     woken: VecDeque<Ticket>,
     /// A counter of Redis commands, used to give each command different random numbers.
     pub(super) draws: u64,
@@ -70,7 +70,8 @@ impl RedisFront {
         client
     }
 
-    /// Borrows the Redis connection `client`; `None` if it is closed or speaks another protocol.
+    /// Returns a handle for working on the Redis connection `client`. Returns `None` if the connection is closed or
+    /// uses the binary protocol.
     #[inline]
     pub(in crate::clients) fn client<'a>(
         &'a mut self,
@@ -125,9 +126,8 @@ impl RedisFront {
         self.shared.detached = detached;
     }
 
-    /// Checks the timeouts of everything that waits: scripts queued behind other scripts on their key, commands that
-    /// wait for a keyspace, and connections whose client reads no replies. Also frees the spare memory of idle
-    /// connections.
+    /// Runs the periodic timeout checks of Redis connections. They cover scripts queued for a key, commands that wait
+    /// for a keyspace, and clients that do not read their replies. Also frees the spare memory of idle connections.
     pub(in crate::clients) fn sweep(&mut self, connections: &mut Connections, now: Instant) {
         self.refuse_late_scripts(connections, now);
         // Free the memory that idle connections still hold from their last pipeline.
@@ -220,8 +220,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Copies a summary of the Redis state (its `Demand`) into the generic connection, where scheduling and
-    /// backpressure read it.
+    /// Updates the `Demand` of the protocol-independent `Connection`. This summary of the Redis state is used for
+    /// scheduling and backpressure.
     fn publish(&mut self) {
         let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
         let current = self.state.demand(connection);

@@ -54,7 +54,8 @@ impl GetCodec for RedisGets<'_> {
     #[inline]
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize {
         let name = self.state.session.keyspace().as_bytes();
-        // For each get, `lengths` holds the byte length of its keyspace-prefixed key and of the whole command.
+        // `lengths` holds two byte lengths per get: that of the key with its keyspace prefix, and that of the whole
+        // command.
         let (mut lengths, mut count, mut end) = ([(0, 0); FETCHED_TOGETHER_MAX], 0, 0);
         while count < gets.len()
             && let Some((key, length)) = read_get(&input[end..])
@@ -82,7 +83,8 @@ impl GetCodec for RedisGets<'_> {
     #[inline]
     fn reply(&mut self, _: u32, answer: &OwnAnswer<'_>, out: &mut Vec<u8>) {
         let protocol = self.state.session.protocol();
-        // Pass 0 as the current time, which is irrelevant because expiring values never take this fast path.
+        // Pass 0 as the current time. The time does not matter, because values with an expiry never take this fast
+        // path.
         self.state
             .replies
             .push_complete(out, |out| append_read(&KeyCommand::Get, &answer.reply, 0, &mut Reply::new(out, protocol)));

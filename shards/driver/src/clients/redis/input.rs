@@ -30,8 +30,8 @@ pub(super) struct Input {
     pub(super) parser: Parser,
     /// True if the connection's receive buffer holds no complete command.
     is_incomplete: bool,
-    /// Chunks of input that were read ahead. They are moved into the receive buffer one at a time, because that buffer
-    /// is copied each time the connection has been served.
+    /// Input that was read from the socket while the client left its replies unread. Its chunks move to the receive
+    /// buffer one at a time, because that buffer is copied each time the connection has been served.
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
     flow: Flow,
@@ -64,8 +64,7 @@ impl Input {
         Ok(length.map(|length| self.parser.take(incoming.split_to(length).freeze())))
     }
 
-    /// Marks the received input as incomplete, so that no further command is parsed from the bytes that have arrived so
-    /// far.
+    /// Stops parsing commands from the bytes received so far, by marking them as an incomplete command.
     pub(super) fn ignore(&mut self) {
         self.is_incomplete = true;
     }
@@ -112,10 +111,11 @@ impl Input {
 }
 
 impl RedisClient<'_> {
-    /// Prepares the connection's input for parsing, when the event loop starts serving the connection. The last `fresh`
-    /// bytes of the receive buffer have just arrived. While input is being read ahead, they move to the end of the
-    /// read-ahead backlog. The receive buffer is refilled from the front of that backlog once it holds no complete
-    /// command.
+    /// Prepares the connection's input for parsing, when the event loop starts serving the connection. `fresh` is the
+    /// number of newly arrived bytes at the end of the receive buffer.
+    ///
+    /// If the connection is buffering a long pipeline, the new bytes move to the end of `backlog`. Once the receive
+    /// buffer holds no complete command, it is refilled from the front of `backlog`.
     pub(in crate::clients) fn take_input(&mut self, fresh: usize) {
         let input = &mut self.state.input;
         if input.backlog.is_empty() && !matches!(input.flow, Flow::ReadingAhead { .. }) {
@@ -146,8 +146,8 @@ impl RedisClient<'_> {
         let Some(connection) = self.connections.all.get(self.state.client) else { return };
         let unread_for =
             (!connection.outgoing.is_empty() && !connection.is_detached()).then(|| now - connection.sent_at);
-        // More commands of a refused pipeline may still be in transit, and each needs a reply, so wait until the
-        // connection is quiet.
+        // After a pipeline is refused, more of its commands may still be in transit. Each needs an error reply, so
+        // close the connection only once it has been quiet for a while.
         let is_quiet = connection.incoming.is_empty() && PIPELINE_REFUSED_AFTER <= now - connection.sent_at;
         let is_answered = is_quiet && !self.state.demand(connection).has_work && connection.outgoing.is_empty();
         let bytes_max = if is_under_pressure { READ_AHEAD_PIECE_BYTES } else { READ_AHEAD_BYTES_MAX };
@@ -164,8 +164,8 @@ impl RedisClient<'_> {
         };
     }
 
-    /// Lowers the read-ahead limit to one chunk as soon as the shard is under memory pressure, without waiting for the
-    /// next periodic check.
+    /// Limits the buffering of a long pipeline to one chunk if the shard is under memory pressure. This takes effect
+    /// immediately, without waiting for the next periodic check.
     pub(super) fn limit_read_ahead(&mut self) {
         if let Flow::ReadingAhead { bytes_max } = &mut self.state.input.flow
             && self.connections.is_under_pressure()
@@ -174,7 +174,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Drops and counts the commands in the receive buffer of a refused pipeline.
+    /// Discards the received commands after a pipeline was refused as too long. They are counted, because each still
+    /// needs an error reply.
     pub(super) fn drop_refused(&mut self) {
         let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
         let input = &mut self.state.input;
@@ -191,8 +192,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Sends error replies for some of the dropped commands of a refused pipeline. Returns false if none are left to
-    /// answer.
+    /// Sends the next batch of error replies for a pipeline that was refused as too long. Each discarded command gets
+    /// one. Returns false if there was none left to send.
     pub(super) fn answer_refused(&mut self) -> bool {
         let Flow::Refused { unanswered: unanswered @ 1.. } = &mut self.state.input.flow else { return false };
         let count = (*unanswered).min(TURN_REQUESTS_MAX as u64);

@@ -1,5 +1,5 @@
-//! Combines the operations at the front of a lane (a connection's queue for one key) into one request, and splits its
-//! answer into their replies.
+//! Combines consecutive Redis operations on one key into one request, and splits the answer into one reply per
+//! operation. The operations come from the front of a *lane*, a connection's queue for that key.
 //!
 //! | First operation | Combined with | Request |
 //! |---|---|---|
@@ -78,7 +78,8 @@ impl RedisClient<'_> {
         self.state.note_written(answer);
         let mut ended = Ended::default();
         self.send(|state, out| ended = state.settle(*token, answer, out));
-        // Count each combined read and write in the metrics, minus one, because the request itself was already counted.
+        // Count each of the combined reads and writes in the metrics. Subtract one, because the request that carried
+        // them was already counted.
         let Ended { reads, writes } = ended;
         let (reads, writes) = if writes == 0 { (reads.saturating_sub(1), 0) } else { (reads, writes - 1) };
         for (kind, count) in [(RequestKind::Get, reads), (RequestKind::Put, writes)] {
@@ -86,8 +87,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Decides whether a request for which the shard has no memory should keep waiting. If so, schedules the connection
-    /// to try again at the next tick, and returns true. Returns false once the wait has timed out.
+    /// Handles a request that cannot start because the shard is out of request memory. Schedules the connection to
+    /// retry at the next timer tick, and returns true. Returns false instead once the wait has timed out.
     fn waits_for_room(&mut self) -> bool {
         if *self.state.room_until.get_or_insert(self.now + REQUEST_TIMEOUT_DEFAULT) <= self.now {
             return false;
@@ -125,8 +126,8 @@ fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)
             write_of(key, KeyState { value: Some(encode_string(set.value.clone())), expires_at: set.expires_at }, now)
         }
         KeyAction::Overwrite(_) | KeyAction::Delete { existed: Some(_) } => {
-            // The first operation overwrites whatever the key holds, so the replies of all combined operations can be
-            // computed here.
+            // The first operation overwrites the key, so the later ones do not depend on the stored value. All their
+            // replies can therefore be computed in advance.
             let existed = matches!(first.action, KeyAction::Delete { existed: Some(true) });
             let mut state = KeyState { value: existed.then(Bytes::new), expires_at: None };
             let moment = Moment { now, ..Moment::default() };
@@ -180,7 +181,8 @@ impl RedisConnection {
         }
     }
 
-    /// Replies to the operations that `answer` completes in the lane (per-key queue) of `token`.
+    /// Handles the answer to the request for the key with this `token`. Replies to the queued Redis operations that the
+    /// answer completes.
     fn settle(&mut self, token: Token, answer: &DataReply, out: &mut Vec<u8>) -> Ended {
         let mut ended = Ended::default();
         let Some(mut lane) = self.lanes.take(token) else { return ended };
@@ -258,8 +260,8 @@ impl RedisConnection {
         let is_unknown = matches!(answer, DataReply::Unknown { .. });
         let (mut index, mut sequences) = (0, Vec::new());
         for _ in 0..count {
-            // Keep the reads queued: the refused write changed nothing, and a node that rejects writes may still answer
-            // reads.
+            // If the write was refused, keep the reads that were combined with it in the queue. The write changed
+            // nothing, and a node that refuses writes may still answer reads.
             if is_write && !is_unknown && lane.operations[index].is_read() {
                 index += 1;
                 continue;
@@ -282,8 +284,9 @@ impl RedisConnection {
         }
     }
 
-    /// Stores the reply that `encode` produces at `address`, the position of a command or of one of its keys in the
-    /// reply queue. Appends to `out` all replies that can now be sent in order. Returns the length of the stored reply.
+    /// Completes a command, or one key of a multi-key command, with the reply that `encode` writes. `address` is its
+    /// slot in the connection's reply queue. Appends to `out` all replies that can now be sent in order. Returns the
+    /// length of the new reply.
     pub(super) fn complete(
         &mut self,
         address: ReplyAddress,

@@ -43,11 +43,11 @@ struct Binding {
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
     binding: Binding,
-    /// The position in the connection's reply queue at which the reply for the command's next key is stored.
+    /// The slot in the connection's reply queue for the result of the command's next key.
     address: ReplyAddress,
     items: IntoIter<(Bytes, KeyCommand)>,
-    /// True if the operation on each key of the command must take effect before the operation on the next key. If
-    /// false, only the first key's operation waits for the earlier commands of the same transaction.
+    /// True if the command's keys must be written one after another, in order, as for `MSET`. If false, the keys may be
+    /// processed concurrently. Only the first one then waits for earlier commands of the same transaction.
     is_ordered: bool,
     bytes: usize,
 }
@@ -57,8 +57,7 @@ impl Sequence {
         *self = Sequence { number: self.number.wrapping_add(1), has_failed: false };
     }
 
-    /// Marks this group of ordered commands (a multi-key transaction or `MSET`) as failed. Does nothing if `number`
-    /// identifies a different group.
+    /// Marks this multi-key transaction or `MSET` as failed. Does nothing unless `number` is its ID.
     pub(super) fn fail(&mut self, number: u32) {
         self.has_failed |= self.number == number;
     }
@@ -121,8 +120,9 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Builds the object key of a `SET` in a small shared buffer, which avoids one allocation per key. The key keeps
-    /// that buffer alive. This costs little extra memory, because the value already keeps the receive buffer alive.
+    /// Builds the `ObjectKey` for a `SET` in a small shared buffer, which avoids one allocation per key. The key keeps
+    /// the whole buffer alive. That costs little in comparison, because the value already keeps the receive buffer
+    /// alive.
     fn key_of_set(&mut self, keyspace: &str, key: &[u8]) -> ObjectKey {
         let arena = &mut self.shared.keys;
         if arena.capacity() < size_of::<u16>() + keyspace.len() + key.len() {
@@ -141,8 +141,8 @@ impl RedisClient<'_> {
             }
             let (key, address) = (object_key(&pending.keyspace, name), pending.address);
             let is_in_sequence = pending.binding.sequence.is_some();
-            // In an unordered command only the first key waits for all per-key queues to drain; the other keys follow
-            // it immediately.
+            // Check whether this key must wait for earlier operations. If the command's keys are unordered, only its
+            // first key waits, and only inside a transaction. The other keys follow immediately.
             let is_early = match pending.is_ordered {
                 true => !self.is_next_in_sequence(&key),
                 false => is_in_sequence && address.item == 0 && !self.state.lanes.is_empty(),
@@ -189,7 +189,8 @@ impl RedisClient<'_> {
         self.state.sequence.has_failed |= self.state.transaction.is_some();
     }
 
-    /// True if an operation on `key`, queued now, would take effect after all earlier operations of the connection.
+    /// True if an operation on `key` can be queued without overtaking an earlier operation of the connection. That is
+    /// the case if no other key has pending operations.
     fn is_next_in_sequence(&self, key: &ObjectKey) -> bool {
         self.state.lanes.has_only(key.token()) || is_planted(Planted::TransactionUnordered)
     }
@@ -207,8 +208,8 @@ impl Binding {
     }
 }
 
-/// Returns the request options for a Redis read. After `WATCH`, a read needs a majority, because `EXEC` guarantees that
-/// the values read are current.
+/// Returns the request options for a Redis read. After `WATCH`, a read must use a majority of the replicas, because
+/// `EXEC` promises that the client has read current values.
 pub(super) fn read_options(session: &RespSession, keyspace: &Keyspace) -> RequestOptions {
     let takes_any_copy = (session.reads_own_copy() || keyspace.read == Level::One) && !session.is_watching();
     RequestOptions { takes_any_copy, ..RequestOptions::default() }

@@ -24,8 +24,8 @@ pub(super) enum Resolved<'a> {
     Keyspace(Option<&'a Keyspace>),
     /// The command is answered with an error.
     Refused,
-    /// The keyspace is not available yet, so the command waits. On the command's first lookup, the variant holds the
-    /// definition of the keyspace that the caller must create.
+    /// The keyspace is not available yet, so the command waits. The first lookup returns the definition from which the
+    /// caller must create the keyspace. Later lookups return `None` here.
     Missing(Option<Box<Keyspace>>),
 }
 
@@ -92,7 +92,7 @@ impl RedisClient<'_> {
         Resolved::Refused
     }
 
-    /// Appends the reply to `SELECT` or `WAIT`, which need no request.
+    /// Appends the reply to `SELECT` or `WAIT`. Both are answered from local state, without contacting a replica.
     pub(super) fn answer_locally(&mut self, step: Step, view: &ClusterView, out: &mut Vec<u8>) {
         let mut reply = Reply::new(out, self.state.session.protocol());
         let Step::Select(name) = step else { return reply.integer(self.state.replicas) };
@@ -114,7 +114,8 @@ pub(super) fn is_allowed(view: &ClusterView, principal: Principal, keyspace: &st
     view.access.allows(principal, action)
 }
 
-/// The default definition of the keyspace for a Redis database that no operator has created.
+/// Returns the default keyspace definition for a Redis database. It is used when the database is created automatically
+/// on first use.
 pub(crate) fn database_keyspace(name: &str) -> Keyspace {
     Keyspace::new(name, DATABASE_REPLICAS, ConflictPolicy::Register)
 }

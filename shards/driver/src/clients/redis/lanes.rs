@@ -66,8 +66,8 @@ pub(super) struct Lane {
     pub(super) sent: Option<Sent>,
     /// Total bytes of the operations in this queue.
     bytes: usize,
-    /// The number of operations and bytes that this queue contributes to the totals in [`Lanes`]. Saved while the queue
-    /// is temporarily taken out of that collection.
+    /// This queue's number of operations and bytes, as last included in the totals of [`Lanes`]. It is saved when the
+    /// queue is temporarily taken out, so that the totals can be corrected when it is put back.
     counted: (usize, usize),
 }
 
@@ -79,12 +79,11 @@ pub(super) struct Sent {
     pub(super) bytes: usize,
     /// When the request began, in milliseconds of Unix time.
     pub(super) begun: u64,
-    /// The encoded Redis replies to send if this request's write succeeds. Only used if the request combines several
+    /// The precomputed Redis replies, to be sent if the write succeeds. Used only if the request combines several
     /// operations in a last-write-wins keyspace.
     pub(super) replies: Vec<u8>,
-    /// The position of the command's reply in the reply queue, if the request is a single plain `SET`. Such a `SET` is
-    /// removed from its per-key queue as soon as it is sent, so only this position remains. Freeing the operation's
-    /// memory then, and not after the log sync, avoids cache misses.
+    /// The command's slot in the reply queue, if the request is a single plain `SET`. Such a `SET` is freed as soon as
+    /// it is sent, and only this slot is kept. Freeing it later, after the log is synced, would cause cache misses.
     pub(super) lone_set: Option<ReplyAddress>,
 }
 
@@ -188,7 +187,8 @@ impl Lanes {
         debug_assert!(former.is_none(), "a script waits for the lane of its key");
     }
 
-    /// Moves the ready per-key queue with the oldest command to the front, so that it is sent next.
+    /// Picks the per-key queue to send next. Among the queues that are ready to send, it moves the one with the oldest
+    /// command to the front.
     pub(super) fn prefer_oldest(&mut self, first_number: u32) {
         let age = |token: &Token| {
             let first = self.lanes.get(token).and_then(|lane| lane.operations.front());
@@ -228,8 +228,8 @@ impl Lanes {
         Some(lane)
     }
 
-    /// Puts a lane (per-key queue) back with its unanswered operations. The lane's next request is sent before those of
-    /// the other lanes, because its operations are older than most of theirs.
+    /// Puts a per-key queue back with its unanswered operations. It is scheduled ahead of the other queues, because its
+    /// operations are older than most of theirs.
     pub(super) fn restore(&mut self, token: Token, mut lane: Lane) {
         self.operations = self.operations - lane.counted.0 + lane.operations.len();
         self.unsent_bytes = self.unsent_bytes - lane.counted.1 + lane.bytes;

@@ -50,8 +50,8 @@ pub(super) struct Listing {
     seen: usize,
     /// The time after which the key listing starts no further page.
     until: Instant,
-    /// True if the key listing started at the beginning of the ring, or has wrapped around to it. Reaching the end of
-    /// the ring then means that all keys have been seen.
+    /// True if the listing has covered the start of the ring, by beginning there or by wrapping around. Reaching the
+    /// end of the ring then means that all keys have been seen.
     has_turned: bool,
 }
 
@@ -71,7 +71,8 @@ impl RedisClient<'_> {
             options: read_options(&self.state.session, keyspace),
             cursor,
             prefix: list.pattern.as_ref().map(|pattern| Bytes::copy_from_slice(prefix(pattern))).unwrap_or_default(),
-            // For `SCAN`, ask for one extra key, because the last key of a page is deferred to the next page.
+            // For `SCAN`, ask for one extra key. Rounding the cursor down later moves the page's last key to the next
+            // page.
             keys_max: (list.keys_max + u16::from(list.reply == ListReply::Page)).min(KEY_PAGE_KEYS_MAX as u16),
         };
         let listing = Listing {
@@ -117,8 +118,8 @@ impl Listing {
     /// command's reply to `reply`.
     fn take_page(&mut self, KeyPage { mut next, mut keys, .. }: KeyPage, reply: &mut Reply<'_>, now: Instant) {
         if self.list.reply == ListReply::Page && !next.is_end() {
-            // Round the cursor down to a value that clients can store exactly. Keys beyond it are deferred to the next
-            // page.
+            // Round the cursor down to a value that survives a client's conversion to floating point. Keys beyond the
+            // rounded cursor are left for the next page.
             let kept = KeyCursor::from_number(next.number() / CURSOR_STEP * CURSOR_STEP).unwrap_or(next);
             if self.query.cursor < kept {
                 keys.retain(|key| key.token() < kept.token());
@@ -139,8 +140,8 @@ impl Listing {
             ListReply::Page => {
                 self.query.cursor = next;
                 match self.list.type_name {
-                    // The cursor could not be rounded down without dropping the whole page, so the reply includes the
-                    // next page too.
+                    // The cursor is not a multiple of `CURSOR_STEP`, because rounding it down would have dropped the
+                    // whole page. List another page before replying.
                     _ if !next.number().is_multiple_of(CURSOR_STEP) => {}
                     Some(_) if !self.found.is_empty() => self.unchecked = core::mem::take(&mut self.found),
                     Some(_) | None => self.append_page(reply),
@@ -155,7 +156,8 @@ impl Listing {
                 reply.error("ERR listing the keys exceeds the limit of 100000 keys or 5 s; use SCAN");
             }
             ListReply::Count if is_over => reply.integer(self.count as i64),
-            // Keys are spread evenly over the ring, so the total can be extrapolated from the listed part.
+            // The listing has reached its limit. Keys are spread evenly over the ring, so extrapolate the total from
+            // the fraction of the ring listed so far.
             ListReply::Count if is_full => {
                 let (count, part) = (u128::from(self.count), u128::from(next.number().max(1)));
                 reply.integer(((count << 63) / part) as i64);
@@ -175,8 +177,8 @@ impl Listing {
         }
     }
 
-    /// Applies the `TYPE` filter of `SCAN` to the keys whose values were just read (`answers`). Appends the reply once
-    /// all keys of the page are checked. If the read of a key has failed, returns that read's answer as the error.
+    /// Applies the `TYPE` filter of `SCAN`. `answers` holds the values that were read for the page's keys. Appends the
+    /// reply once all keys of the page are checked. If a read has failed, returns its answer as the error.
     fn take_types(&mut self, answers: &[&DataReply], reply: &mut Reply<'_>) -> Result<(), DataReply> {
         for (key, answer) in core::mem::take(&mut self.unchecked).into_iter().zip(answers) {
             match answer {
