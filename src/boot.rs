@@ -60,7 +60,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     warn_if_exposed(&settings, &entrance);
     let rest_totals = Arc::new(RestTotals::default());
     let admin = bind(&settings.admin, "--admin-listen")?;
-    // Report the address that was actually bound, which differs from the configured one if that has port 0.
+    // Report the admin port's bound address. It differs from the configured address if port 0 was configured.
     let admin_listen = admin.first().and_then(|listener| listener.local_addr().ok());
     let node = NodeConfig { admin_listen, ..settings.node.clone() };
     // The socket file is removed when this function returns.
@@ -85,8 +85,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let is_told = AtomicBool::new(false);
     let on_step = |step| {
         lifecycle.enter(LifecycleStage::Starting(step));
-        // In these startup steps the node may be waiting for other nodes that have not started yet, so tell the service
-        // manager that it is ready.
+        // Report readiness to systemd early if the node is waiting for other nodes. Those may be started only after
+        // this one is ready.
         let waits_for_others = matches!(step, StartStep::Joining | StartStep::Unfounded);
         if waits_for_others && !is_told.load(Ordering::Relaxed) {
             let state = "READY=1\nSTATUS=waiting to join a cluster; to create one: rondo cluster init";
@@ -127,7 +127,7 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     let until = Instant::now() + limit;
     let rest = rest.map(RestPort::close);
     let left = lifecycle.with_node(|node| node.drain(limit)).unwrap_or(0);
-    // The channel disconnects when all REST requests have been answered.
+    // Wait until all REST requests are answered, which disconnects the channel `rest`.
     if rest.is_some_and(|rest| rest.recv_deadline(until) == Err(RecvTimeoutError::Timeout)) {
         tracing::warn!("the drain timeout expired with REST requests unanswered");
     }
@@ -145,8 +145,8 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
             shards = stopped.left,
             "stopped without waiting for all shards; the next start treats this shutdown as a crash"
         );
-        // Shard threads are still running, so skip exit handlers: a library's cleanup could block on those threads or
-        // race with them.
+        // Exit without running exit handlers. Shard threads are still running, and a library's cleanup code could block
+        // on them or race with them.
         logging::flush();
         signal_hook::low_level::exit(Exit::CutShort as i32);
     }
@@ -253,7 +253,7 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
 fn stop_with_parent(parent: u32) -> Result<(), Failure> {
     use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
     set_parent_process_death_signal(Some(Signal::TERM)).map_err(failed("cannot monitor the parent process"))?;
-    // The parent may have exited before the signal was set up.
+    // Check that the parent is still alive. If it exited before the call above, the kernel sends no signal.
     if getppid().map(Pid::as_raw_nonzero).map(|pid| pid.get() as u32) == Some(parent) {
         return Ok(());
     }

@@ -1,7 +1,7 @@
-//! Compares the members' cluster keys (encryption keys), and finds data that is still unencrypted.
+//! Checks that the members have the same encryption keys (cluster keys), and finds data that is still unencrypted.
 //!
-//! The members exchange fingerprints of their keys. A member's keys change only when it restarts. It is therefore
-//! queried again only after the connections to it were re-established, or while it has unencrypted data.
+//! The members exchange fingerprints of their keys. A member's keys change only when it restarts. A member is therefore
+//! queried again only after a reconnect, or while it has unencrypted data.
 //!
 //! If the members' key files differ, as during a key rotation, the node only warns. A node is reported as unhealthy
 //! only if it has no key in common with some other member.
@@ -35,8 +35,8 @@ pub(crate) struct KeyReport {
 
 /// A member's most recent answer to the query for its key fingerprints.
 struct MemberAnswer {
-    /// How often the connections to the member had been re-established when it answered. If that count has changed
-    /// since, the member may have restarted with other encryption keys.
+    /// The number of reconnects to the member at the time of its answer. If the count has changed since, the member may
+    /// have restarted with different encryption keys.
     reconnects: u64,
     /// The member's report on its encryption keys, or `None` if the member runs a version that cannot send one.
     report: Option<KeyReport>,
@@ -49,7 +49,8 @@ impl KeyWatch {
     /// Starts a thread that periodically compares the members' encryption keys, until the node has stopped.
     pub(crate) fn start(self: Arc<KeyWatch>, lifecycle: Arc<Lifecycle>) -> io::Result<()> {
         let mut answers = BTreeMap::new();
-        // The first status after a restart must not suggest that all members have the new key.
+        // Run one comparison before the thread starts. Otherwise the first status after a restart would have no
+        // warnings, and would suggest that all members have the new encryption key.
         self.compare(&answers, &lifecycle);
         let watch = move || {
             while let Some(status) = lifecycle.with_node(Node::status) {
@@ -106,8 +107,8 @@ impl KeyReport {
     }
 }
 
-/// Asks members for their encryption key fingerprints if their cached answers may be stale. For an unreachable member,
-/// the last answer is kept.
+/// Refreshes the cached fingerprints of the members' encryption keys, where they may be stale. An unreachable member
+/// keeps its cached answer.
 fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, lifecycle: &Lifecycle) {
     answers.retain(|node, _| status.peers.iter().any(|peer| peer.node == *node));
     let links = || status.shards.iter().flat_map(|shard| &shard.links);
@@ -130,10 +131,10 @@ fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, li
     }
 }
 
-/// True if this node appears to have the wrong encryption keys. `own` is this node's report.
+/// True if this node appears to have the wrong encryption keys. `own` describes this node's keys.
 ///
-/// That is the case if some member shares no key with this node, and at least as many members share a key with that
-/// member as with this node.
+/// A node's group consists of the members that share a key with it. This node is considered wrong if a member outside
+/// its group has a group that is at least as large.
 fn is_apart(own: &KeyReport, members: &[Named<'_>]) -> bool {
     let group_of = |report: &KeyReport| members.iter().filter(|(_, other)| report.shares_key_with(other)).count();
     let is_larger_stranger = |(_, other): &Named<'_>| !own.shares_key_with(other) && group_of(own) <= group_of(other);

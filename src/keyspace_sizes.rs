@@ -20,7 +20,8 @@ pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceC
 pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     let view = &status.view;
     let is_counted = status.shards.iter().all(|shard| shard.report.catalogue.is_complete);
-    // Caches how many virtual nodes this node stores for each replication factor; there are few distinct factors.
+    // Maps a replication factor to the number of virtual nodes that this node stores. It is a cache: there are few
+    // distinct factors.
     let mut kept_vnodes = std::collections::BTreeMap::new();
     let size_json = |keyspace: &Keyspace| {
         let kept = *kept_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {
@@ -39,8 +40,8 @@ pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     view.keyspaces.iter().map(size_json).collect()
 }
 
-/// Extrapolates the cluster-wide counts from those of a node that stores `kept_vnodes` of the `vnodes` virtual nodes.
-/// Returns `None` if it stores none.
+/// Extrapolates one node's counts (`here`) to the whole cluster. The node stores `kept_vnodes` of the ring's `vnodes`
+/// virtual nodes. Returns `None` if it stores none.
 fn in_cluster(here: KeyspaceCount, kept_vnodes: u64, vnodes: u64) -> Option<KeyspaceCount> {
     let scale = |count: u64| count.saturating_mul(vnodes).checked_div(kept_vnodes);
     let is_estimate = here.is_estimate || kept_vnodes < vnodes;

@@ -20,8 +20,7 @@ pub(crate) const REDIS_PORT: u16 = 6379;
 pub(crate) const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of nodes that a joining node contacts, all concurrently.
 pub(crate) const JOIN_MAX: usize = 64;
-/// How long a request to create a cluster may take. Creating it includes contacting every node in the `join` setting
-/// once more.
+/// Timeout for creating a new cluster. It includes contacting every node in the `join` setting one more time.
 pub(crate) const FOUND_WITHIN: Duration = Duration::from_millis(4500);
 /// How long an admin command waits for a starting node to finish recovering its shards.
 pub(crate) const RECOVERY_AWAITED: Duration = Duration::from_secs(3);
@@ -29,7 +28,7 @@ pub(crate) const RECOVERY_AWAITED: Duration = Duration::from_secs(3);
 pub(crate) const TICK_AGE_UNREADY: Duration = Duration::from_secs(1);
 /// The process aborts when a shard has been unresponsive for this long: only a restart recovers it.
 pub(crate) const TICK_AGE_ABORT: Duration = Duration::from_secs(10);
-/// Delay between the failure of a shard and the exit of the process, so that the log line is written.
+/// Delay between a shard's failure and the exit of the process. It allows time for the failure to be logged.
 pub(crate) const FAILURE_GRACE: Duration = Duration::from_millis(500);
 /// Maximum bytes of queued log output; further lines are dropped and counted. This holds minutes of ordinary logging,
 /// or one second at the level `trace`.
@@ -48,19 +47,19 @@ pub(crate) const HTTP_BACKLOG: i32 = 1024;
 pub(crate) const HTTP_ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 /// A client that reads none of its response for this long is disconnected.
 pub(crate) const HTTP_ANSWER_TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// How long a node that is not serving yet caches the users that it has read from its data directory.
+/// How long a starting node caches the list of users after reading it from its data directory.
 pub(crate) const STORED_ACCESS_AGE_MAX: Duration = Duration::from_secs(1);
 /// Maximum characters of an admin command in the audit log.
 pub(crate) const AUDIT_ORDER_CHARACTERS_MAX: usize = 1024;
 
-/// Timeout for receiving the headers of an admin request, counted from the start of the connection or from its previous
+/// Timeout for receiving the headers of an admin request. It starts when the connection opens, or after the previous
 /// response. The body, which usually arrives with the headers, gets a second timeout of the same length.
 pub(crate) const ADMIN_REQUEST_WITHIN: Duration = Duration::from_secs(5);
 /// Connection limits of the admin port. `room` is the maximum number of connections, including idle ones; it is ample
 /// for metrics scrapers, health probes and operators. `rate` is the maximum number of new connections per second, and
 /// has the same value as on the node's other ports.
 pub(crate) const ADMIN_PENDING: PendingLimits = PendingLimits { room: 256, stay: ADMIN_REQUEST_WITHIN, rate: 2000 };
-/// Longest head of a request to the admin port, in bytes: browsers send some kilobytes.
+/// Maximum size of an admin request's line and headers, in bytes. Browsers send a few kilobytes.
 pub(crate) const ADMIN_HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Maximum concurrent requests on the admin port, excluding health probes. Further requests get a response that asks
 /// the client to retry.
@@ -74,10 +73,10 @@ pub(crate) const EVENTS_KEPT: usize = 50;
 /// Refresh interval of `rondo top`.
 pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a REST connection may be idle, and how long a request's headers may take to arrive. It exceeds the minute
-/// for which clients typically keep idle connections.
+/// Idle timeout of a REST connection, which also limits how long a request's headers may take to arrive. It is longer
+/// than the typical client's idle timeout of one minute.
 pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
-/// Maximum number of users for which the REST port keeps a client connected to the node.
+/// Maximum number of internal clients that the REST port caches. It keeps one client per user, connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
 /// Connection limits of the REST port. `room` is the maximum number of connections, including idle ones. A connection
 /// carries one request at a time with HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. `rate` is the maximum
@@ -89,7 +88,8 @@ pub(crate) const REST_HEAD_BYTES_MAX: usize = 20 * 1024;
 /// Maximum length of a causal context in a response header, in bytes of text. Many HTTP clients accept at most 8 KiB of
 /// headers.
 pub(crate) const REST_CONTEXT_HEADER_BYTES_MAX: usize = 4 * 1024;
-/// Timeout for the body of a REST request, from the end of its head: allows 1 MiB over a slow link.
+/// Timeout for receiving a REST request's body, counted from the end of its headers. It is enough for 1 MiB over a slow
+/// network.
 pub(crate) const REST_BODY_WITHIN: Duration = Duration::from_secs(30);
 /// An HTTP client counts as slow once it has been sending its body or reading its response for this long. Slow clients
 /// are disconnected if other requests need their memory.
@@ -97,7 +97,7 @@ pub(crate) const REST_SLOW_AFTER: Duration = Duration::from_secs(1);
 /// After refusing a request, the server reads and discards at most this many bytes of its body. Many clients read the
 /// error response only after they have sent the whole body.
 pub(crate) const REST_LEFTOVER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Time limit for reading the rest of a refused request; see [`REST_LEFTOVER_BYTES_MAX`].
+/// Time limit for reading and discarding the body of a refused request; see [`REST_LEFTOVER_BYTES_MAX`].
 pub(crate) const REST_LEFTOVER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Maximum number of attempts for a conditional REST write that keeps conflicting with concurrent changes to the same
@@ -113,31 +113,31 @@ pub(crate) const GRPC_NAME_MESSAGE_BYTES_MAX: usize = 1000;
 pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
 /// Memory budgeted for `tonic`'s buffers in each open gRPC health or reflection call, in bytes.
 pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
-/// Time between two status checks for watchers of the health service.
+/// How often the gRPC health service checks the node's status for clients that are watching it.
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent requests on one HTTP/2 connection.
 pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
-/// Maximum number of HTTP/2 requests on one connection that the client has cancelled before the server accepted them.
-/// Beyond this, the connection is treated as an attack. The limit is high enough that all requests read in one poll of
-/// the connection can be cancelled ones.
+/// Maximum number of HTTP/2 streams per connection that the client resets before the server accepts them. More than
+/// this is treated as an attack. The limit is not reached even if every request read in a single poll was reset.
 pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
-/// Maximum unsent bytes that an HTTP/2 stream buffers before it stops taking further chunks from the response body.
+/// The size of an HTTP/2 stream's send buffer, in bytes. While it is full, the stream takes no further chunks from the
+/// response body.
 pub(crate) const HTTP2_SEND_BYTES: usize = 64 * 1024;
-/// The HTTP/2 flow-control window of the admin port, in bytes. It is small, because admin request bodies are small and
-/// may stay buffered without being read.
+/// The HTTP/2 flow-control window of the admin port, in bytes. Admin request bodies are small, and a small window
+/// limits how much unread data can stay buffered.
 pub(crate) const ADMIN_WINDOW_BYTES: u32 = 64 * 1024;
-/// The HTTP/2 flow-control window for REST and gRPC, in bytes. It lets the largest value through without an extra round
-/// trip, and allows 40 MiB/s per connection at 50 ms of latency. It costs no memory, because this port reads or drops
-/// each body immediately.
+/// The HTTP/2 flow-control window for REST and gRPC, in bytes. The largest value fits in it without an extra round
+/// trip, and it allows 40 MiB/s per connection at 50 ms of latency. The large window costs no memory, because each
+/// request body is consumed or discarded immediately.
 pub(crate) const API_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Maximum bytes that an HTTP connection reads before it yields, so that its request handlers can run.
 pub(crate) const HTTP_TURN_BYTES: usize = 32 * 1024;
-/// How long an HTTP port that is shutting down waits for a slow client. A client is slow if it is still sending a
-/// request body after this time. It is also slow if it reads less than [`HTTP_STOP_PROGRESS_BYTES`] of its responses
-/// within this time.
+/// How long an HTTP port waits for a slow client during shutdown. Within this time, a client must finish sending its
+/// request body. A client that is receiving responses must read at least [`HTTP_STOP_PROGRESS_BYTES`] in each such
+/// period.
 pub(crate) const HTTP_STOP_GRACE: Duration = Duration::from_secs(1);
-/// The bytes that a client must read in each `HTTP_STOP_GRACE` period to stay connected while the port shuts down.
-/// HTTP/2 pings alone stay below this.
+/// During shutdown, a client is disconnected unless it reads this many bytes in each `HTTP_STOP_GRACE` period. HTTP/2
+/// pings alone are not enough to reach this amount.
 pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
 
 /// Memory budget for the headers and tasks of REST and gRPC requests, in bytes. It allows 1,500 or more concurrent
@@ -145,15 +145,15 @@ pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
 pub(crate) const API_REQUESTS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory budget for the bodies and responses of REST and gRPC requests, in bytes.
 pub(crate) const API_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Size of the fallback memory pool, in bytes, that one HTTP request at a time may use when the shared budget is
-/// exhausted. It fits [`REST_BATCH_ANSWER_BYTES`] plus the largest object.
+/// Size of the reserve memory pool for HTTP requests, in bytes. When the shared budget is exhausted, one request at a
+/// time may use the reserve. It fits [`REST_BATCH_ANSWER_BYTES`] plus the largest object.
 pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX
     - API_REQUESTS_BYTES_MAX
     - API_VALUES_BYTES_MAX
     - API_FOLLOWERS_BYTES_MAX
     - API_WATCH_VALUES_BYTES_MAX;
-/// Memory budget for open watches and change feeds over REST and gRPC, in bytes. It allows 650 single-key watches. Each
-/// watch also counts as an open request, so 650 watches additionally use half of [`API_REQUESTS_BYTES_MAX`].
+/// Memory budget for open watches and change feeds over REST and gRPC, in bytes. It is enough for 650 single-key
+/// watches. Each watch is also an open request, so that many watches take half of [`API_REQUESTS_BYTES_MAX`] as well.
 pub(crate) const API_FOLLOWERS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory budget for values that watches and feeds have read but not yet sent, in bytes. It must fit the largest
 /// object.
@@ -170,13 +170,14 @@ pub(crate) const API_FEED_SHARD_BYTES: usize = 40 * 1024;
 pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
 /// The longest wait of a long poll.
 pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
-/// Maximum size of a gRPC watch request, in bytes: enough for the largest allowed key list and its framing.
+/// Maximum size of a gRPC request that starts a watch, in bytes. It fits the largest allowed list of keys, including
+/// framing.
 pub(crate) const GRPC_WATCH_BYTES_MAX: usize = 272 * 1024;
-/// Memory budgeted for each request in addition to its headers, in bytes: its task, a small body and a small response.
+/// The fixed memory allowance of each REST or gRPC request, in bytes. It covers the request's async task, a small body
+/// and a small response. Headers are counted separately.
 pub(crate) const API_REQUEST_BYTES: usize = 9 * 1024;
-/// The size in bytes up to which a request body fits into the request's fixed memory allowance (`API_REQUEST_BYTES`).
-/// Such a body needs no further memory, so probes and small requests work even when the memory budget for values is
-/// exhausted.
+/// Maximum size of a small request body, in bytes. A small body is covered by the request's fixed memory allowance
+/// (`API_REQUEST_BYTES`). Probes and small requests therefore work even when the memory budget for values is exhausted.
 pub(crate) const API_SMALL_BODY_BYTES: usize = 1024;
 /// Memory budgeted for each HTTP request header, in bytes, in addition to its name and value.
 pub(crate) const API_HEADER_BYTES: usize = 128;
@@ -190,17 +191,18 @@ pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
 pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
 /// Small results of a batch are coalesced into response chunks of up to this many bytes.
 pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
-/// How often the HTTP request at the head of the queue for memory checks whether enough memory has become free.
+/// How often an HTTP request that is waiting for memory checks whether enough is free. Only the first request in the
+/// queue checks.
 pub(crate) const API_SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// How long an HTTP request waits for memory to become free after slow clients were disconnected on its behalf.
+/// How long an HTTP request waits for memory after slow clients were disconnected to free some for it.
 pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Longest body of a REST batch, in bytes.
 pub(crate) const REST_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum number of operations in a REST batch.
 pub(crate) const REST_BATCH_OPERATIONS_MAX: usize = 1024;
-/// Maximum number of concurrent reads within one REST batch. It bounds how far the response can exceed
-/// `REST_BATCH_ANSWER_BYTES`, because reads that are already running at that size still add their results.
+/// Maximum number of concurrent reads within one REST batch. Reads in flight still add their results after the response
+/// has reached `REST_BATCH_ANSWER_BYTES`. This limit bounds that overshoot.
 pub(crate) const REST_BATCH_READS_AT_ONCE: usize = 16;
 /// Once the response to a REST batch has reached this size in bytes, the batch starts no further reads.
 pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
@@ -213,68 +215,69 @@ pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) const DEV_STOP_WITHIN: Duration = Duration::from_secs(30);
 /// Longest answer read from an admin port, in bytes.
 pub(crate) const HTTP_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Connect timeout for each IP address of a host name, while the command line tries them in turn to find one that
-/// accepts connections.
+/// Connect timeout per IP address when a host name resolves to several. The CLI tries them in turn until one accepts
+/// the connection.
 pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
 /// How long the command line waits for an admin port.
 pub(crate) const HTTP_WITHIN: Duration = Duration::from_secs(5);
-/// Timeout for each step of asking a node for its admin port. After it, the command tries the default port.
+/// Timeout for each network operation while the CLI asks a node for its admin port. On a timeout, the CLI tries the
+/// default port.
 pub(crate) const GREETING_WITHIN: Duration = Duration::from_secs(2);
-/// How long the command line waits for the result of an admin command. The members need up to five seconds to agree on
-/// a change or to give up, and three more seconds to learn the result.
+/// How long the CLI waits for the result of an admin command. The members take up to five seconds to agree on a change
+/// or give up. Learning the result can take three more seconds.
 pub(crate) const ORDER_WITHIN: Duration = Duration::from_secs(12);
 
 /// Characters of a key that the command line shows; longer keys are truncated.
 pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;
 
-/// Longest command to the admin port, in bytes: a few paths and names.
+/// Maximum size of an admin request's body, in bytes. A request holds only a few paths and names.
 pub(crate) const ORDER_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of jobs (backups, scrubs and others) that a node keeps in its job list, including running ones.
 pub(crate) const JOBS_REMEMBERED: usize = 32;
-/// Maximum number of times that a backup tries to snapshot the shards' stores. It tries again if the cluster topology
-/// changed during an attempt. Each attempt is quick.
+/// Maximum number of attempts to snapshot the shards for a backup. An attempt is repeated if the cluster topology
+/// changed during it. Each attempt is quick.
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
-/// Maximum number of rounds in a cluster backup. If the topology changes during a round, the next round backs up again
-/// those members whose backup predates the change.
+/// Maximum number of rounds in a cluster backup. A topology change causes another round, in which members with an
+/// outdated backup are backed up again.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
-/// A cluster backup gives up on a member whose backup reports no progress for this long. It must exceed the time that
-/// verifying the previous (parent) backup takes, because that step reports no progress.
+/// A cluster backup gives up on a member that reports no progress for this long. A member reports none while it
+/// verifies its previous backup, so this timeout must be longer than that step.
 pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The delay between members that could start the same scheduled backup. When a backup is due, each member waits this
-/// much longer than the member before it in name order, so that usually only one starts it.
+/// Staggers the members' attempts to start a scheduled backup, so that usually only one member starts it. The members
+/// are sorted by name, and each waits this much longer than the previous one.
 pub(crate) const BACKUP_TURN: Duration = Duration::from_secs(10);
 /// The delay before a failed scheduled backup is retried. If the schedule's interval is shorter, that interval is used
 /// instead.
 pub(crate) const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
 /// Grace period before scheduled backups are reported as overdue. They are overdue when the last successful one is
-/// older than two schedule intervals plus the grace period. If the schedule's interval is shorter than this constant,
-/// the grace period is one interval.
+/// older than two schedule intervals plus the grace period. The grace period is capped at one schedule interval.
 pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
 /// The default interval between two full backups of a schedule. If half the retention period is shorter, that is the
 /// default instead.
 pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The maximum interval or retention period of a backup schedule.
 pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// A backup timestamp that is further in the future than this is attributed to a wrong clock.
+/// Maximum clock skew for backups. A backup timestamp further in the future than this is assumed to come from a wrong
+/// clock.
 pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60);
 /// Timeout for connecting to S3 object storage. Two attempts fit within [`ORDER_WITHIN`], the timeout of an admin
 /// command.
 pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// Timeout of one request to object storage: enough for a 5 MiB part at 1 Mbit/s.
 pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
-/// The longest outage of object storage that a job or command waits out.
+/// How long a job or command keeps retrying during an outage of the object storage.
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two attempts of a request to object storage.
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. The
-/// number is large enough that, with the keys spread over several shards, each shard still gets a full request frame.
+/// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. Even
+/// when split among several shards, a chunk is large enough to fill a request frame for each.
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
 /// Maximum bytes of keys and values in one chunk of an import or export. A chunk may exceed this by one record.
 pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
-/// Maximum number of times that an import or export tries to process one chunk of keys. Each attempt is limited by
-/// `--timeout`. All attempts together take longer than a node restart.
+/// Maximum number of attempts for one chunk of keys in an import or export. Each attempt is limited by `--timeout`.
+/// Together, the attempts outlast a node restart.
 pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
 /// The pause after the first failed attempt of an import or export. It grows by this much with each further attempt.
 pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
@@ -301,22 +304,22 @@ pub(crate) const PAGE_KEYS: u16 = 50;
 pub(crate) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
 /// Timeout of a job's call to another node.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
-/// How long the command line waits for a new backup schedule to be set. The node and then its peers first test that
-/// they can write to the destination.
+/// How long the CLI waits for a new backup schedule to be set. This includes a test write to the destination, first by
+/// the contacted node and then by its peers.
 pub(crate) const SCHEDULE_WITHIN: Duration = S3_REQUEST_WITHIN.saturating_add(CALL_WITHIN).saturating_add(ORDER_WITHIN);
 /// How often the command line polls a job; also how soon Ctrl-C is noticed.
 pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that runs a job may be unresponsive before the caller stops polling it.
 pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How often a node checks that the other members have the same encryption keys as it has. A member is queried only if
-/// its last answer may be stale.
+/// How often a node compares its encryption keys with those of the other members. It queries a member only if the
+/// cached answer may be stale.
 pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
 /// How often a node checks whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Default percentage of time that each shard's scrub thread may work.
 pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
-/// Status output names a node once that node has blocked the removal of tombstones for this many seconds. Shorter waits
-/// are normal, because a full comparison of replicas takes about this long.
+/// If a node has blocked tombstone removal for this many seconds, the status output reports it. Shorter delays are
+/// normal, because a full anti-entropy repair takes about this long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
 /// How long a node measures the load of its cores before it advises whether another node is needed.
@@ -324,8 +327,8 @@ pub(crate) const ADVICE_LOOK_TIME: Duration = Duration::from_secs(1);
 
 /// Maximum number of keys that a restore reads and writes together as one group.
 pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
-/// A restore stops adding keys to a group once their values total this many bytes; the last object may exceed the
-/// limit. Together with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
+/// The size limit of one batch of keys in a restore, in bytes of values. The last key added may exceed it. Together
+/// with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
 /// The number of groups of keys that a restore writes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
@@ -335,8 +338,8 @@ pub(crate) const RESTORE_ROUNDS_MAX: u32 = 12;
 /// The initial pause between two attempts to restore a group of keys. The pause doubles after each attempt, until it is
 /// 64 times this value.
 pub(crate) const RESTORE_PAUSE: Duration = Duration::from_millis(50);
-/// A restore treats two expiry times as equal if they differ by at most this much. It allows for the clock skew of
-/// healthy nodes (up to half a second) and the latency of a put.
+/// A restore treats two expiry times as equal if they differ by at most this much. The tolerance covers the clock skew
+/// of healthy nodes (up to half a second) plus the latency of a put.
 pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);
 /// Maximum number of failed keys that a restore lists by name. Further ones are only counted.
 pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;

@@ -1,8 +1,8 @@
 //! The JSON form of operations, used by the input lines of `rondo batch` and by REST batches.
 //!
-//! Consecutive operations form groups whose members can be sent concurrently. A group ends where order matters: between
-//! reads and writes, and before a second write of the same key. A batch therefore has the same effect as running its
-//! operations one at a time.
+//! Consecutive operations are grouped, and the operations in a group are sent concurrently. A new group starts wherever
+//! order matters: between reads and writes, and before a second write of the same key. A batch therefore has the same
+//! effect as running its operations one at a time.
 
 use std::collections::HashSet;
 use std::time::Duration;

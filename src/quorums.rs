@@ -24,8 +24,8 @@ pub(crate) fn can_lose(availability: &Availability) -> String {
     format!("{nodes}{rack} can be lost, and all keys keep their quorum.")
 }
 
-/// Explains that a keyspace's default consistency level needs more replicas than would be available, and how to fix
-/// that.
+/// Formats a warning that too few replicas would remain for a keyspace's default consistency level. The warning
+/// includes the fix.
 pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDefault) -> String {
     let (requests, flag) = if *is_write { ("writes", "--write") } else { ("reads", "--read") };
     format!(
@@ -34,11 +34,11 @@ pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDef
     )
 }
 
-/// Returns the nodes that have lost data in more than half of their virtual nodes. `lost` gives each node's number of
-/// virtual nodes with lost data.
+/// Returns the nodes that have lost data in more than half of their virtual nodes. `lost` gives the number of affected
+/// virtual nodes for each node.
 ///
-/// Callers treat such a node as entirely unavailable, because only the node itself knows which of its virtual nodes are
-/// affected.
+/// Callers treat such a node as entirely unavailable. They cannot be more precise, because only the node itself knows
+/// which virtual nodes are affected.
 pub(crate) fn emptied(
     ring: &Ring,
     keyspaces: &[Keyspace],
@@ -50,7 +50,7 @@ pub(crate) fn emptied(
     }
     let copies = keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     let shares = ring.shares(copies.into()).into_iter();
-    // A node without virtual nodes has lost nothing.
+    // `held` is the number of virtual nodes that the node stores. If it is zero, the node has no data to lose.
     let is_emptied = |node, held| 0 < held && lost.get(&node).is_some_and(|vnodes| held < 2 * *vnodes as usize);
     shares.filter(|share| is_emptied(share.node, share.held)).map(|share| share.node).collect()
 }

@@ -7,11 +7,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Sends `state` to the service manager. Returns false if sending failed and may be retried. A failure only causes a
-/// warning, because the node works regardless.
+/// Sends `state` to the service manager (systemd). Returns false if sending failed and may be retried. A failure only
+/// causes a warning, because the node works regardless.
 ///
-/// The node sends `READY=1` when it is serving. It also sends it when it is only waiting for other nodes, because those
-/// may be started only after this one is ready. It sends `STOPPING=1` on a graceful shutdown.
+/// The node sends `READY=1` when it is serving. It also reports readiness while waiting for other nodes, because their
+/// startup may depend on it. It sends `STOPPING=1` on a graceful shutdown.
 pub(crate) fn notify(state: &str) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let Some(place) = std::env::var_os("NOTIFY_SOCKET").filter(|place| !place.is_empty()) else { return true };

@@ -8,7 +8,7 @@ use crate::logging;
 
 /// How the process reacts to SIGHUP.
 pub(crate) enum Hangup {
-    /// SIGHUP means that the terminal was closed, and stops the process.
+    /// SIGHUP stops the process, because it indicates that the terminal was closed.
     Ends,
     /// The process reloads its files and keeps running, as service managers expect.
     Reloads(Box<dyn Fn() + Send>),
@@ -30,7 +30,7 @@ pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Fa
             Hangup::Reloads(_) | Hangup::Ends => true,
         });
         if let Some(first) = ends.next() {
-            // The receiver is gone only when the process is about to end anyway.
+            // Ignore a send error: the receiver is dropped only when the process is about to exit.
             let _ = sender.try_send(signal_hook::low_level::signal_name(first).unwrap_or("signal"));
         }
         if ends.next().is_some() {

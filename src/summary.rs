@@ -21,7 +21,7 @@ const PARTITION_REMEDY: &str =
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Summary {
-    /// True if no action is needed and nothing is pending.
+    /// True if the cluster is healthy: no operator action is needed, and nothing is pending.
     pub(crate) is_well: bool,
     /// A sentence that describes the worst problem, and counts the others.
     pub(crate) text: String,
@@ -37,10 +37,10 @@ pub(crate) struct Member<'a> {
     pub(crate) report: Option<MemberReport>,
 }
 
-/// The facts about the ring that the health summary needs.
+/// The information about the hash ring that goes into the cluster's health summary.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RingFacts<'a> {
-    /// The members that hold no keys.
+    /// The names of the members that own no part of the ring, and therefore store no data.
     pub(crate) keyless: Vec<&'a str>,
     /// The number of virtual nodes that may lack a quorum: at most half of their replicas are known to be reachable.
     pub(crate) vnodes_below_quorum: usize,
@@ -69,7 +69,7 @@ impl Summary {
             };
             let is_counted = 0 < ring.vnodes_below_quorum;
             said.push(no_quorum(&what, is_counted, &absent, partition.take()));
-            // The sentence already names the unreachable nodes as the cause.
+            // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
             troubles.remove(&Trouble::OutOfReach);
         }
         let facts = Facts { absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
@@ -92,7 +92,7 @@ impl Summary {
     }
 }
 
-/// Cluster-wide facts that the descriptions of some problems need.
+/// The cluster-wide context for describing a health problem.
 struct Facts<'a> {
     absent: &'a Names<'a>,
     /// The estimated time until every member is in sync with the other replicas of its keys; zero if unknown.
@@ -103,7 +103,7 @@ struct Facts<'a> {
 fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     let note = match keyless.len() {
         0 => String::new(),
-        // Nodes without keys may be intentional, so they get a note and do not count as a problem.
+        // An operator may want a node to store no data, so mention it without counting it as a problem.
         _ => format!(" No keys are stored on {}: run `rondo cluster add` to rebalance.", Names(keyless).list()),
     };
     match nodes {
@@ -112,8 +112,8 @@ fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     }
 }
 
-/// Returns the description and the remedy for a lost quorum. `is_counted` is true if the current ring is known to
-/// contain virtual nodes that lack a quorum.
+/// Returns a message about a lost quorum, and the remedy. `is_counted` is true if specific virtual nodes of the current
+/// ring are known to lack a quorum.
 fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
     let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
     let start = format!("Start {} again.", absent.list());
@@ -136,7 +136,7 @@ fn describe_partition(partition: String) -> (String, String) {
     (format!("{partition}."), PARTITION_REMEDY.to_owned())
 }
 
-/// Returns a sentence saying that the members in `names` have the problem `trouble`, and the remedy for it.
+/// Returns a message about the health problem `trouble`, and its remedy. `names` lists the affected members.
 fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, String) {
     let Facts { absent, time_left, keeps_quorum } = *facts;
     let list = names.list();

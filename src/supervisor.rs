@@ -32,7 +32,7 @@ pub(crate) struct Lifecycle {
     orders: (Sender<FoundingOrder>, Receiver<FoundingOrder>),
 }
 
-/// The lifecycle stages of a node. Other threads can access the node only in the stage in which it serves requests.
+/// The lifecycle stages of a node. Other threads can access the node only in the `Serving` stage.
 #[derive(Debug)]
 pub(crate) enum LifecycleStage {
     /// The node does not serve yet.
@@ -53,8 +53,8 @@ impl Lifecycle {
         &self.orders.1
     }
 
-    /// Asks a node that is waiting to join a cluster to create a new one. Returns the topology or the error, or `None`
-    /// if the node does not answer.
+    /// Tells this node to create a new cluster instead of waiting to join one. Returns the new topology or the error,
+    /// or `None` if the node does not answer.
     pub(crate) fn found(&self) -> Option<Result<Topology, String>> {
         let (order, outcome) = flume::bounded(1);
         self.orders.0.try_send(order).ok()?;
@@ -74,14 +74,14 @@ impl Lifecycle {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(StartStep::Recovering))).await;
     }
 
-    /// Waits until the node has finished starting, for at most `RECOVERY_AWAITED`. It is used after the node has
-    /// created a new cluster.
+    /// Waits until the node has finished starting, for at most `RECOVERY_AWAITED`. Call it after the node has created a
+    /// new cluster.
     pub(crate) async fn entered(&self) {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(_))).await;
     }
 
-    /// Waits while the predicate `awaited` is true for the node's lifecycle stage. Returns after `RECOVERY_AWAITED` at
-    /// the latest, whichever stage the node is in.
+    /// Waits as long as `awaited` returns true for the node's current lifecycle stage. Times out after
+    /// `RECOVERY_AWAITED`.
     async fn wait_while(&self, awaited: impl Fn(&LifecycleStage) -> bool) {
         let ended = async {
             loop {
@@ -112,7 +112,7 @@ impl Lifecycle {
 /// count.
 #[derive(Debug)]
 struct Watchdog {
-    /// The time since which the watchdog has been running without being suspended.
+    /// When the watchdog started, or last resumed after being suspended.
     awake_since: Instant,
     looked_at: Instant,
 }
@@ -122,11 +122,11 @@ impl Watchdog {
         Watchdog { awake_since: now, looked_at: now }
     }
 
-    /// Finds the shard that has been unresponsive longest. `ages` holds the time since each shard's last heartbeat.
-    /// Returns that shard's index and how long it has been unresponsive, or `None` if that is less than
-    /// `TICK_AGE_UNREADY`.
+    /// Returns the index of the shard that has been unresponsive longest, and for how long. Returns `None` if no shard
+    /// has been unresponsive for `TICK_AGE_UNREADY`. `ages` holds the time since each shard's last heartbeat.
     fn check(&mut self, now: Instant, ages: &[Duration]) -> Option<(usize, Duration)> {
-        // After this process was stopped or suspended, the missing ticks are not the fault of the shards.
+        // A long gap between checks means that the whole process was suspended. Heartbeats missed during that time do
+        // not count against the shards.
         if now.duration_since(self.looked_at) >= TICK_AGE_UNREADY {
             self.awake_since = now;
         }
@@ -148,7 +148,8 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
             if lifecycle.with_node(Node::has_left) == Some(true) && !has_left {
                 has_left = true;
                 tracing::info!("this node is no longer a member of the cluster; stopping");
-                // Use the normal graceful shutdown, which answers all requests and makes all writes durable.
+                // Send SIGTERM to this process to trigger the normal graceful shutdown. That answers all requests and
+                // makes all writes durable.
                 drop(signal_hook::low_level::raise(signal_hook::consts::SIGTERM));
             }
             if let Some(failure) = failure {
@@ -171,7 +172,8 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
     std::thread::Builder::new().name("supervisor".to_owned()).spawn(look).map(drop)
 }
 
-/// Logs the reason and aborts the process: a node with a dead shard is worse than a dead node.
+/// Logs the reason and aborts the process. A node that keeps running with a dead shard does more harm than a node that
+/// is down.
 fn end(reason: &str) -> ! {
     tracing::error!(reason, "aborting");
     // Wait briefly, so that health probes see the node fail and the log line above is collected.

@@ -47,9 +47,9 @@ impl Transfers {
         UnderWay { transfers: self.clone(), ticket }
     }
 
-    /// Frees `bytes` bytes in the memory pool `pool` by closing connections whose body transfers have run longer than
-    /// `slow_after`. Returns the number of closed connections. If those transfers hold too little memory in total,
-    /// closes nothing and returns `None`.
+    /// Frees at least `bytes` bytes in `pool` by closing slow connections, and returns how many it closed. A connection
+    /// is slow if its body transfer has run for `slow_after` or longer. If the slow transfers hold too little memory in
+    /// total, closes nothing and returns `None`.
     pub(super) fn evict(&self, pool: Pool, bytes: usize, slow_after: Duration) -> Option<u64> {
         let (mut transfers, now) = (self.lock(), Instant::now());
         let mut connections = HashMap::<usize, (usize, Vec<Ticket>)>::new();

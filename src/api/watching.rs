@@ -1,8 +1,8 @@
 //! Runs watches (of specific keys) and change feeds (of a key prefix) for REST and gRPC, within a shared memory limit.
 //!
-//! Each response stream gets its events from a watch or feed of the Rust client library, which runs inside this node.
-//! The code calls that watch or feed a *follower*. It logs in as the request's user, and connects to the client ports
-//! of the cluster's members.
+//! The node gets the events through an embedded instance of the Rust client library. That client logs in as the
+//! request's user, and connects to the cluster's members like any other client. Each response stream has its own watch
+//! or feed in the client, called a *follower*.
 //!
 //! Each stream runs in its own async task. If the HTTP client stops reading, the task drops the follower after a
 //! timeout.
@@ -28,7 +28,8 @@ use crate::limits::{
     API_WATCH_READ_WITHIN, API_WATCH_VALUES_BYTES_MAX, API_WRITE_BYTES,
 };
 
-/// The memory pools that all watches and feeds of the HTTP port share.
+/// The memory budgets shared by all key watches and change feeds on the HTTP port: one for their state, and one for
+/// their unsent values.
 pub(super) struct FollowerMemory {
     states: Arc<Semaphore>,
     values: Arc<Semaphore>,
@@ -46,9 +47,10 @@ pub(super) enum Update {
     Key(Bytes, Get),
     Reset,
     Loaded(FeedCursor),
-    /// Reports the stream's progress with a resume cursor. The cursor is `None` for a watch of specific keys.
+    /// A progress notification. For a change feed, it holds the cursor from which the client can resume. For a watch of
+    /// specific keys, it holds `None`.
     Progress(Option<FeedCursor>),
-    /// The stream is stalled because too many nodes are failing. It stays open.
+    /// Updates are delayed because too many nodes are failing. The stream stays open.
     Stalled(Problem),
 }
 
@@ -87,7 +89,8 @@ impl Followed {
                 "a watch is limited to 1024 keys and 256 KiB of keys in total: watch a prefix instead",
             ));
         }
-        // Count the key bytes several times, because the request to each replica holds its own copy of the keys.
+        // Estimate the watch's memory. The key bytes count several times, because the request to each replica holds its
+        // own copy of the keys.
         Ok(API_WATCH_BYTES + API_WATCH_KEY_BYTES * keys.len() + 8 * key_bytes)
     }
 }
@@ -119,8 +122,8 @@ impl Subscription {
         })
     }
 
-    /// Sets the long-poll timeout of a watch of specific keys: how long each later request waits at a replica for a
-    /// change. Has no effect on a feed. See [`Watch::set_wait`].
+    /// Sets the long-poll timeout, that is, how long a replica waits for a watched key to change. It applies to later
+    /// requests, and has no effect on a change feed. See [`Watch::set_wait`].
     pub(super) fn set_wait(&mut self, wait: Duration) {
         if let UpdateSource::Keys(watch) = &mut self.source {
             watch.set_wait(wait);
@@ -141,8 +144,8 @@ impl Subscription {
         })
     }
 
-    /// Converts the subscription into a stream of encoded updates, starting with `first`. If an error ends the stream
-    /// while the client is still reading, that error is the last item. `size_of` gives an upper bound on the encoded
+    /// Converts the subscription into a stream of encoded updates, starting with `first`. An error ends the stream, and
+    /// is its last item if the client is still reading. The callback `size_of` returns an upper bound on the encoded
     /// size of values.
     pub(super) fn into_stream(
         mut self,

@@ -13,10 +13,10 @@ use crate::jobs::coverage::{Coverage, judge};
 /// keyspaces and misses no keys.
 const LATEST: &str = "latest";
 
-/// A cluster backup, which consists of one backup per member. This value lists only the member backups that were found
-/// in one backup repository.
+/// A backup of the whole cluster, made up of one backup per member. Only the member backups found in one repository (a
+/// directory or bucket) are listed.
 pub(crate) struct CommonBackup {
-    /// The name that all members' parts of this backup share: the time at which the backup was requested.
+    /// The name of the cluster backup: the time at which it was requested. Each member's backup records this name.
     pub(crate) name: String,
     /// The keyspace, if the backup is limited to one.
     pub(crate) keyspace: Option<String>,
@@ -33,8 +33,8 @@ impl CommonBackup {
         let mut named: BTreeMap<&str, BTreeMap<&str, (&Listed, &BackupManifest)>> = BTreeMap::new();
         for (listed, manifest) in backups.iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?))) {
             if let Some(name) = manifest.cover.as_ref().and_then(|cover| cover.common.as_deref()) {
-                // Keep only each member's newest part. A member has several if it added an incremental backup because
-                // the topology changed during the backup.
+                // Keep only each member's newest backup with this name. A member has several if the topology changed
+                // during the cluster backup, so that it had to add an incremental one.
                 named.entry(name).or_default().insert(&manifest.node, (listed, manifest));
             }
         }
@@ -69,12 +69,12 @@ impl CommonBackup {
         latest.map(Some).ok_or_else(none)
     }
 
-    /// True if all member backups in this cluster backup are intact, and together they hold every key.
+    /// True if this cluster backup is undamaged and complete: every member's backup is intact, and no keys are missing.
     pub(crate) fn is_whole(&self) -> bool {
         self.broken.is_empty() && self.holds_all_keys()
     }
 
-    /// True if the intact member backups in this cluster backup together hold every key.
+    /// True if this cluster backup contains every key, even without its damaged member backups.
     pub(crate) fn holds_all_keys(&self) -> bool {
         self.broken.len() < self.ids.len() && self.coverage.is_whole() == Some(true)
     }

@@ -7,14 +7,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Resolves the links in `to`, or returns why it is not a valid backup target. Creates nothing.
+/// Validates the backup destination `to`, and returns it with symlinks resolved. `data` is the node's data directory.
+/// Creates no directories.
 pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     let is_dot = |part: &[u8]| part == b"." || part == b"..";
     if !to.is_absolute() || to.as_os_str().as_bytes().split(|&byte| byte == b'/').any(is_dot) {
         return Err(format!("{} must be an absolute path without . or ..", to.display()));
     }
     let failed = |error: io::Error| format!("cannot access {}: {error}", to.display());
-    // Resolve only the part of the path that exists. The node creates the rest itself, so the rest has no symlinks.
+    // Resolve symlinks in the longest existing prefix of the path. The remaining components cannot be symlinks, because
+    // the node creates them itself.
     let (existing, part) = to
         .ancestors()
         .find_map(|part| Some((part.canonicalize().ok()?, part)))

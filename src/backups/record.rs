@@ -26,9 +26,9 @@ const FAILURE_CHARACTERS_MAX: usize = 2000;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub(crate) struct BackupRecord {
-    /// The start time of the last backup that holds every key.
+    /// The start time of the last complete backup, that is, one with no keys missing.
     pub(crate) good_at: u64,
-    /// The start time of the last scheduled backup that holds every key.
+    /// The start time of the last scheduled backup that was complete (no keys missing).
     pub(crate) scheduled_at: u64,
     /// The end time of the last failed scheduled backup.
     pub(crate) failed_at: u64,
@@ -45,14 +45,14 @@ pub(crate) struct RecordFile {
 }
 
 impl BackupRecord {
-    /// Creates a record which says that a backup started by `member` has just failed.
+    /// Creates a status record for a backup that has just failed. `member` is the node that started the backup.
     pub(crate) fn of_failure(member: &str, failure: &str) -> BackupRecord {
         let failure = failure.chars().take(FAILURE_CHARACTERS_MAX).collect();
         BackupRecord { failed_at: unix_millis(), failed_on: member.to_owned(), failure, ..BackupRecord::default() }
     }
 
-    /// Merges `other` into this record, keeping the later value of each timestamp. Ignores timestamps that are far
-    /// ahead of `now`. They come from a wrong clock, and would delay scheduled backups until that time.
+    /// Merges the backup times in `other` into `self`, keeping the later value of each. Ignores times far ahead of
+    /// `now`: they come from a wrong clock, and would delay scheduled backups.
     fn merge(&mut self, other: &BackupRecord, now: u64) {
         let valid = |time: u64| if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 };
         self.good_at = valid(self.good_at).max(valid(other.good_at));

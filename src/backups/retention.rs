@@ -18,8 +18,8 @@ pub(crate) struct Pruned {
     pub(crate) removed: Vec<String>,
     pub(crate) bytes: u64,
     pub(crate) kept: usize,
-    /// True if the repository has a cluster backup that misses no keys. It is false for a directory to which only some
-    /// of the members write their backups.
+    /// True if the repository contains a complete cluster backup, with no keys missing. False for a directory that
+    /// receives the backups of only some members.
     pub(crate) has_good_backup: bool,
     /// Backups that are kept because they cannot be read, each with the reason.
     pub(crate) unjudged: Vec<String>,
@@ -40,7 +40,8 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
     let kept = with_parents(backups, needed(backups, cutoff));
     let by_id: BTreeMap<&str, &BackupManifest> = readable(backups).map(|manifest| (&*manifest.id, manifest)).collect();
     let mut expired: Vec<&str> = backups.iter().map(|listed| &*listed.id).filter(|id| !kept.contains(id)).collect();
-    // Sort by depth in the chain: names are out of order if a clock was set back.
+    // Remove each incremental backup before its parent. Sort by the number of ancestors, because the timestamps in the
+    // names are out of order if a clock was set back.
     let depth = |id: &&str| {
         std::iter::successors(by_id.get(*id), |child| by_id.get(child.parent.as_deref()?)).take(backups.len()).count()
     };
@@ -64,8 +65,8 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
     }
 }
 
-/// Returns the IDs of the backups that pruning must keep. The caller adds the parents on which the incremental ones
-/// depend.
+/// Returns the IDs of the backups that pruning must keep. The parents of incremental backups must be kept too; the
+/// caller adds those.
 fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     let commons = CommonBackup::among(backups);
     let is_recent = |name: &String| cutoff <= name.as_str();
@@ -80,9 +81,9 @@ fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     backups.iter().filter(stays).map(|listed| &*listed.id).chain(newest_of_members(backups)).collect()
 }
 
-/// Returns the IDs of each member's newest backups, which pruning keeps. A member has up to three: its newest backup,
-/// its newest usable backup, and its newest usable backup that records no data loss. Backups that are limited to one
-/// keyspace get their own three for each keyspace.
+/// Returns the IDs of each member's newest backups, which pruning keeps. There are up to three per member: the newest,
+/// the newest usable one, and the newest usable one without data loss. Single-keyspace backups are considered
+/// separately, with up to three per member and keyspace.
 fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
     let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
     let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));
@@ -106,8 +107,8 @@ fn with_parents<'a>(backups: &'a [Listed], mut open: Vec<&'a str>) -> BTreeSet<&
         match &backups[index].manifest {
             _ if !kept.insert(id) => {}
             Ok(manifest) => open.extend(manifest.parent.as_deref()),
-            // The manifest is unreadable, so keep all earlier backups of the same node: any of them could be the
-            // parent.
+            // This backup's parent is unknown, because its manifest is unreadable. Keep all earlier backups of the same
+            // node, since any of them could be the parent.
             Err(_) => open.extend(
                 backups[..index].iter().map(|listed| &*listed.id).filter(|other| node_of(other) == node_of(id)),
             ),

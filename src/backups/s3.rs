@@ -275,8 +275,8 @@ fn is_endpoint(url: &str) -> bool {
     (url.starts_with("http://") || url.starts_with("https://")) && url.parse().is_ok_and(has_host)
 }
 
-/// Checks that the environment provides S3 access keys or a role. If it provides neither, the S3 library would ask the
-/// machine's instance metadata service for credentials. That is accepted only if the user has explicitly allowed it.
+/// Checks that the environment provides S3 access keys or an IAM role. Without either, the S3 library would fall back
+/// to the instance metadata service. That fallback requires the user's explicit opt-in.
 fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
     let has = |key| builder.get_config_value(&key).is_some_and(|value| !value.is_empty());
     let has_keys = has(Key::AccessKeyId) && has(Key::SecretAccessKey);

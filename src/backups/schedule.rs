@@ -27,11 +27,12 @@ use crate::supervisor::Lifecycle;
 struct Scheduler {
     lifecycle: Arc<Lifecycle>,
     jobs: Arc<Jobs>,
-    /// The cached backup schedule. The first field is the topology epoch in which the schedule was read.
+    /// The cached backup schedule, with the topology version (epoch) from which it was read.
     schedule: (Option<u64>, Option<BackupSchedule>),
-    /// The members that were reachable when this node last exchanged backup records (the times of the last backups).
+    /// The members that were reachable at the last check. When another member becomes reachable, this node exchanges
+    /// the times of the last backups with it.
     reachable: BTreeSet<NodeId>,
-    /// The job ID and start time of the scheduled backup that this member has started, while it runs.
+    /// The job ID and start time of the running scheduled backup, if this node started it.
     running: Option<(u64, u64)>,
     /// When this member last postponed a scheduled backup, for example because another backup was in progress.
     found_busy: Option<Instant>,
@@ -69,9 +70,9 @@ fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>
     answers
 }
 
-/// True if this member must postpone a scheduled backup, judging by its peers' `answers`. There are two reasons to
-/// postpone. A peer may already be coordinating a backup. Or this member's clock (`now`) may be far ahead of most
-/// peers' clocks, so that the pruning after the backup would remove backups that have not expired.
+/// True if this node must postpone a scheduled backup, based on its peers' `answers`. It postpones if a peer is already
+/// coordinating a backup. It also postpones if its clock (`now`) is far ahead of most peers' clocks, because it would
+/// then prune backups that have not expired.
 fn must_wait(answers: &[Value], now: u64) -> bool {
     let earliest = now.saturating_sub(BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64);
     let behind = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(|time| time < earliest)).count();
@@ -108,7 +109,8 @@ impl Scheduler {
     }
 
     fn may_begin(&mut self, schedule: &BackupSchedule, status: &NodeStatus) -> bool {
-        // A node that has just started does not yet know which members are reachable.
+        // Just after startup, wait until the node knows which members are reachable. That determines which member
+        // starts the backup.
         let knows_others = BACKUP_TURN <= status.uptime || status.peers.iter().all(|peer| peer.is_up);
         let others: Vec<&str> = status.peers.iter().filter(|peer| peer.is_up).map(|peer| &*peer.name).collect();
         let record = self.jobs.backup_record();
@@ -158,11 +160,11 @@ impl Scheduler {
         announce(&self.lifecycle, self.jobs.backup_record(), news);
     }
 
-    /// Starts removing expired backups after a scheduled backup has succeeded. The retention period counts back from
-    /// `began_at`, the start of that backup, so that backup and all later ones are kept.
+    /// Starts removing expired backups after a scheduled backup has succeeded. `began_at` is the start time of that
+    /// backup, and the retention period counts back from it. The new backup and all later ones are therefore kept.
     ///
-    /// If the destination is a directory, each reachable member prunes its own. If it is an S3 bucket, only this member
-    /// prunes it.
+    /// If the destination is a directory, each reachable member prunes its own directory. An S3 bucket is pruned only
+    /// by this node.
     fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
         let Ok(to) = location_of(schedule) else { return };
         let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));
@@ -181,8 +183,8 @@ fn location_of(schedule: &BackupSchedule) -> Result<Location, String> {
 
 /// True if `member` should start the scheduled backup at `now`.
 ///
-/// To avoid duplicate backups, members act in name order, and each waits `BACKUP_TURN` longer than the one before it.
-/// After a failed backup, the order is rotated so that the member that started the failed backup comes last.
+/// To avoid duplicate backups, the members are sorted by name, and each waits `BACKUP_TURN` longer than the previous
+/// one. If a member's backup has failed, the list is rotated to put that member last.
 fn is_turn_of(member: &str, others: &[&str], schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> bool {
     let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
     let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());

@@ -1,11 +1,12 @@
-//! Finds the admin port that a command uses: the one given with `--admin`, or that of the node at `--addr`.
+//! Finds the admin port for a command: either from `--admin`, or by asking the node at `--addr`.
 //!
-//! A node reports its admin port in its reply to the client handshake (`HELLO`, protocol version 2). It reports none if
-//! it speaks an older protocol, does not serve clients yet, or requires a login. The command then tries the port at the
-//! default offset from the client port.
+//! A node reports its admin port during the client handshake (`HELLO`, protocol version 2). It does not if it speaks an
+//! older protocol, is not serving clients yet, or requires a login. The command then guesses the port by adding the
+//! default offset to the client port.
 //!
-//! If the user names no node, the command uses the node on this machine. If that node's admin port is missing or
-//! requires a login, the command uses the Unix admin socket, at the path where a package installation puts it.
+//! If the user names no node, the command uses the node on this machine. If that node's admin port is not found or
+//! requires a login, the command falls back to the Unix admin socket. It looks for the socket at the path that the
+//! rondo package uses.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -108,8 +109,8 @@ fn find_here() -> Result<AdminAddress, Failure> {
     prefer_socket(port, http_client::needs_login, Path::new(INSTALLED_SOCKET))
 }
 
-/// Returns the admin socket of the locally installed node, as a fallback after connecting to the default client port
-/// has failed with `failure`. Returns `failure` if no such node is running.
+/// Falls back to the Unix admin socket of the locally installed node. `failure` is the error from connecting to the
+/// default client port. It is returned if no installed node is running.
 pub(super) fn socket_instead(failure: Failure) -> Result<AdminAddress, Failure> {
     prefer_socket(Err(failure), |_| true, Path::new(INSTALLED_SOCKET))
 }
@@ -136,7 +137,7 @@ fn prefer_socket(
     let is_there = match UnixStream::connect(socket) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
-        // The socket is unreachable, so no installed node runs on this machine.
+        // No installed node is listening on the socket, so there is nothing to fall back to.
         Err(_) => return port,
     };
     let reason = match &port {
@@ -151,8 +152,8 @@ fn prefer_socket(
     }
 }
 
-/// The nodes that the user named in flags or environment variables: by admin address, by client address, or not at all.
-/// A variant's list is never empty.
+/// The target nodes that the user specified in flags or environment variables: admin addresses, client addresses, or
+/// none. The lists are never empty.
 enum Given {
     Admin(Vec<AdminAddress>),
     Nodes(Vec<String>),
@@ -212,18 +213,19 @@ fn parts_of(node: &str) -> (&str, &str) {
     node.rsplit_once(':').unwrap_or((node, ""))
 }
 
-/// Converts the admin port that a node reported into an address that this program can connect to. `own` and `peer` are
-/// the two ends of the client connection to that node.
+/// Converts a node's reported admin port into an address that this program can connect to. `own` and `peer` are the
+/// local and remote addresses of the client connection to the node.
 ///
-/// The result is `Some(Err(reason))` if the admin port is reachable only from the node's machine. It is `None` if the
-/// node was reached through a port mapping, because the reported address may then lead to a different node.
+/// Returns `Some(Err(reason))` if the admin port is reachable only from the node's machine. Returns `None` if the
+/// connection goes through port forwarding, because the reported address may then belong to a different node.
 fn reachable(
     AdminPort { address, client_port }: &AdminPort,
     own: SocketAddr,
     peer: SocketAddr,
 ) -> Option<Result<SocketAddr, String>> {
     let admin: SocketAddr = address.parse().ok()?;
-    // If the node was reached through a port mapping, the address that it reports may lead to another node.
+    // Different port numbers indicate port forwarding. From here, the reported admin address may then belong to a
+    // different node.
     if peer.port() != *client_port {
         return None;
     }
@@ -240,8 +242,8 @@ fn reachable(
     })
 }
 
-/// Performs the client handshake with a node to learn its admin port. Returns the port's address, or the reason why it
-/// is unreachable; see [`reachable`].
+/// Learns a node's admin port by performing the client handshake. Returns the admin port's address, or the reason why
+/// it cannot be reached from this machine; see [`reachable`].
 fn greet(node: &str, login: &Login) -> io::Result<Option<Result<SocketAddr, String>>> {
     let stream = connect(node)?;
     stream.set_read_timeout(Some(GREETING_WITHIN))?;

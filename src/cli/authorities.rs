@@ -95,7 +95,7 @@ fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
     let renewed_at = Instant::now();
     while renewed_at.elapsed() < HTTP_WITHIN {
         let pem = read_ca(admin)?;
-        // The number of certificates identifies the stage of a renewal.
+        // The node has applied the change once it returns the expected number of CA certificates.
         if pem.matches("-----BEGIN CERTIFICATE-----").count() as u64 == wanted {
             return Ok(pem);
         }

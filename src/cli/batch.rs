@@ -77,7 +77,7 @@ pub(crate) fn batch(arguments: BatchArguments) -> Outcome {
                 Err(reason) => sender.refuse(number, &reason)?,
             },
             Some(Err(error)) => {
-                // The lines before the error are still executed.
+                // Execute the lines that were read so far, before reporting the read error.
                 sender.send()?;
                 return Err(Failure::new(Exit::BadInput, format!("cannot read the input: {error}")));
             }

@@ -40,8 +40,8 @@ pub(crate) struct StatusArguments {
 const OPEN: &str = "Anyone who can reach these nodes has full access. To require a login: `rondo user create` for \
     each program, then `rondo user remove anonymous`.";
 
-/// The replication factor that `rondo ring` assumes. The default keyspace has this factor in a cluster of three or more
-/// nodes.
+/// The replication factor that `rondo ring` uses to compute each node's share. It matches the default keyspace in a
+/// cluster of three or more nodes.
 const COPIES: usize = 3;
 
 /// Prints the reachability and sync state of every node, or the details of one node.
@@ -58,7 +58,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let login = http_client::login()?;
     let is_exposed = routing.nodes().iter().filter_map(|node| node.client_addr.as_deref()).any(is_beyond_loopback);
     let anonymous = match login.user() {
-        // Anonymous access is evidently enabled, because this command has just connected without a login.
+        // This command has just connected without a login, so anonymous access must be enabled.
         None => Some(true),
         Some(_) if is_exposed => find(None, &target.addr).ok().and_then(|admin| lets_anonymous_in(&admin)),
         Some(_) => None,
@@ -127,9 +127,9 @@ fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
     Ok(if status["summary"]["is_well"] == true { Exit::Done } else { Exit::Unwell })
 }
 
-/// Runs `rondo status` through the admin socket of the locally installed node, which needs no login. This is the
-/// fallback after connecting as a client has failed with `failure`. If the user named another node or gave a login,
-/// returns `failure` without trying the socket.
+/// Fallback for `rondo status` after the client connection has failed with `failure`. Queries the locally installed
+/// node over its Unix admin socket, which needs no login. If the user named another node or gave a login, returns
+/// `failure` instead.
 fn status_without_login(target: &Target, failure: Failure) -> Outcome {
     let is_named = node_addresses(&target.addr)? != node_addresses(&[])?;
     if is_named || http_client::login()?.user().is_some() {
@@ -178,7 +178,7 @@ pub(crate) fn ring(target: &Target) -> Outcome {
             "owned_share": share.owned as f64 / vnodes as f64, "imbalance": off(share.owned),
         })
     };
-    // The nodes and their ring shares can be zipped, because both lists are sorted by node name.
+    // `zip` pairs each node with its own share of the ring, because both lists are sorted by node name.
     let nodes: Vec<Value> = routing.nodes().iter().zip(&shares).map(node_json).collect();
     let epoch = routing.epoch();
     let object = json!({ "epoch": epoch, "vnodes": vnodes, "imbalance": imbalance, "nodes": &nodes });

@@ -17,7 +17,7 @@ pub(crate) struct ClusterKeyFlag {
 }
 
 impl ClusterKeyFlag {
-    /// Reads the keys, if a file was named.
+    /// Loads the encryption keys from `--cluster-key-file`, if that flag was given.
     pub(crate) fn keyring(&self) -> Result<Keyring, Failure> {
         let path = self.cluster_key_file.as_deref().filter(|path| !path.as_os_str().is_empty());
         let keys = path.map(ClusterKeys::read).transpose().map_err(|error| Failure::new(Exit::Config, error))?;

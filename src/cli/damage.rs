@@ -1,12 +1,12 @@
-//! `rondo damage`: lists the data that a node has lost and not recovered, and accepts the loss.
+//! `rondo damage`: lists a node's unrecovered data loss, and lets the operator accept it.
 //!
-//! A token range in which a node has lost data is called a wound. A read of a key in a wound fails as unreadable. It
-//! never reports the key as absent, because the key may have existed. After the operator accepts the loss, reads are
-//! answered from the remaining data.
+//! A *wound* is a token range in which a node has lost data. Reading a key in such a range fails with an "unreadable"
+//! error. It never returns "not found", because the key may have existed. After the operator accepts the loss, reads
+//! are served from the remaining data.
 //!
 //! The command works on a running or a stopped node. A running node reports over its admin port which replicas it needs
-//! for the repair (`live.rs`). The data directory records what was lost and why, and the command can change that record
-//! while the node is stopped.
+//! for the repair (`live.rs`). The data directory records what was lost and why. While the node is stopped, the command
+//! can change that record directly.
 
 mod live;
 
@@ -161,8 +161,8 @@ fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) ->
     run_ready(Wounds::accept(&disk)).map(drop).map_err(|error| failed(&error))
 }
 
-/// Shows the data losses by calling `told`, and asks the user on the terminal to accept them. Fails unless the user
-/// types `yes`.
+/// Asks the user on the terminal to accept a data loss. The callback `told` first prints what was lost. Fails unless
+/// the user types `yes`.
 fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         let what = "pass --yes to accept these losses; `rondo damage list` shows them";
@@ -177,12 +177,12 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
     if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "cancelled: no loss was accepted")) }
 }
 
-/// Reads each shard's wounds (ranges with lost data) as JSON, or the error that prevents reading them. Changes nothing
-/// on disk.
+/// Returns one JSON object per shard, with the token ranges in which the shard has lost data. If those cannot be read,
+/// the object holds the error instead. Changes nothing on disk.
 fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> {
     let read = |shard| {
         let path = shard_path(data, identity, shard);
-        // Check that the shard's directory exists first, because opening it as a disk would create it.
+        // Check that the shard's directory exists, because `StdDisk::open` would create a missing one.
         if !path.is_dir() {
             return Err(format!("{} does not exist", path.display()));
         }

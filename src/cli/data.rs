@@ -162,8 +162,8 @@ fn write(
     })
 }
 
-/// Prints the outcome of a write to a register (a compare-and-set key). After `rondo add`, the new sum is printed to
-/// standard output.
+/// Prints the outcome of a write to a register (a compare-and-set key). For `rondo add`, prints the new sum to standard
+/// output.
 fn print_change(
     key: &[u8],
     Change { is_made, value, context, receipt }: Change,

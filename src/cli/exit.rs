@@ -32,7 +32,7 @@ pub(crate) enum Exit {
     Failed = 70,
     /// The node stopped, but its drain timeout expired before all requests in flight were answered.
     CutShort = 75,
-    /// The configuration or the machine is unsuitable; a restart does not help.
+    /// The configuration is invalid, or the machine does not meet its requirements. Restarting does not help.
     Config = 78,
     /// A second signal terminated the node immediately.
     Interrupted = 130,
@@ -56,7 +56,7 @@ impl Failure {
         Failure { exit, message: message.to_string() }
     }
 
-    /// Converts the error of a read. The outcome is never "unknown", because a read changes nothing.
+    /// Converts a read error into a command failure. The exit code is never `Unknown`, because a read changes nothing.
     pub(crate) fn of_read(error: &Error) -> Failure {
         let exit = if matches!(error, Error::BadInput(_)) { Exit::BadInput } else { Exit::Refused };
         Failure::new(exit, error)

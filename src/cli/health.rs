@@ -36,7 +36,7 @@ pub(crate) fn health(arguments: &HealthArguments) -> Outcome {
     }
     for flags in nodes {
         let address = reachable(Settings::load(&flags)?.node.listen).to_string();
-        // A node that demands a login is serving clients.
+        // A node that asks for a login counts as healthy, because that shows it is serving clients.
         if needs_login(&address) {
             continue;
         }

@@ -36,7 +36,7 @@ pub(crate) enum AdminAddress {
         address: SocketAddr,
         /// The name or IP address that the server's certificate must match.
         host: String,
-        /// True if plain HTTP is not allowed.
+        /// True if the connection must use TLS.
         needs_tls: bool,
     },
     /// The socket in the data directory of a node. A user who can open it has all rights.
@@ -65,8 +65,8 @@ const NAME: &str = concat!("rondo/", env!("CARGO_PKG_VERSION"));
 const UNAUTHORIZED: u16 = 401;
 
 impl AdminAddress {
-    /// Creates the address of an admin port that is reached over TCP at `address`. `host` is the name or IP address
-    /// that the user gave for the server. If it is a name, the server's TLS certificate must match that name.
+    /// Creates the address of an admin port on TCP. `host` is the server's name or IP address as the user typed it, and
+    /// `address` is what it resolved to. If `host` is a name, the server's TLS certificate must match it.
     pub(crate) fn on(host: &str, address: SocketAddr, needs_tls: bool) -> AdminAddress {
         let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
         let host = if is_name { host.to_owned() } else { address.ip().to_string() };
@@ -96,7 +96,8 @@ pub(crate) fn login() -> Result<Login, Failure> {
     LOGIN.get_or_init(read).clone().map_err(|why| Failure::new(Exit::BadInput, why))
 }
 
-/// Sends a GET for `path` to `server`. Waits at most [`HTTP_WITHIN`] for each step.
+/// Sends a GET for `path` to `server`. The timeout [`HTTP_WITHIN`] applies to each step separately, such as connecting
+/// and waiting for the response.
 pub(crate) fn get(server: &AdminAddress, path: &str) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::GET, path, server, &login, None)?;
@@ -159,11 +160,12 @@ pub(crate) fn outcome_of(server: &AdminAddress, answer: &HttpAnswer) -> Result<V
 
 /// True if `server` requires a login.
 pub(crate) fn needs_login(server: &AdminAddress) -> bool {
-    // This path has no route, but the server checks the login before routing.
+    // Probe with a path that does not exist. The server authenticates before it routes, so it returns 401 if it needs a
+    // login.
     get(server, "/admin").is_ok_and(|answer| answer.status == UNAUTHORIZED)
 }
 
-/// The failure for a wrong or missing login.
+/// Builds the command failure for a 401 response, which means a wrong or missing login.
 fn refused(server: &AdminAddress, HttpAnswer { body, .. }: &HttpAnswer) -> Failure {
     let said = format!("{server}: {}", body.trim());
     let has_user = login().is_ok_and(|login| login.user().is_some());
@@ -274,8 +276,8 @@ pub(crate) fn secure(mut stream: TcpStream, host: &str, login: &Login) -> io::Re
     Ok(Box::new(StreamOwned::new(tls, stream)))
 }
 
-/// Fails if sending `login` without TLS would expose its password, because the connection from `local` to `peer` leaves
-/// this machine.
+/// Checks that `login` may be sent without TLS. Fails if it has a password and the connection from `local` to `peer`
+/// leaves this machine.
 fn check_plain(login: &Login, local: SocketAddr, peer: SocketAddr) -> io::Result<()> {
     if login.may_be_sent(local.ip(), peer.ip()) {
         return Ok(());

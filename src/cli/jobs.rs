@@ -78,11 +78,11 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
 }
 
 impl AdminTarget {
-    /// Starts a job on the node by posting the request `order` to `path`, waits for the job to end, and prints the
-    /// outcome.
+    /// Starts a job on the node, waits for it to end, and prints the outcome. The job is started by posting `order` to
+    /// `path`.
     ///
-    /// With `--json`, the output has a boolean field that is true on success, and `word` is the name of that field.
-    /// Without `--json`, the callback `text` formats the result.
+    /// With `--json`, the output includes a boolean success field, whose name is given by `word`. Otherwise the
+    /// callback `text` formats the result.
     pub(super) fn perform(
         &self,
         path: &str,

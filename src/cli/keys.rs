@@ -80,7 +80,8 @@ pub(crate) fn keys(arguments: &KeysArguments) -> Outcome {
     }
 }
 
-/// Prints one key per line or, as JSON, one object for each page that has keys or is the last.
+/// Prints one page of keys: one key per line, or one JSON object for the whole page. In JSON, an empty page is printed
+/// only if it is the last.
 fn print(is_json: bool, keys: &[bytes::Bytes], next: Option<KeyCursor>) -> io::Result<()> {
     let mut out = io::stdout().lock();
     if is_json {

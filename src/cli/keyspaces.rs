@@ -92,8 +92,8 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     }
 }
 
-/// Returns a warning if the new keyspace's name makes it a Redis database, and its conflict policy rules out some or
-/// all Redis commands.
+/// Returns a warning if Redis clients cannot fully use the new keyspace. That happens if its name maps to a Redis
+/// database, and its conflict policy does not support all Redis commands.
 fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
     let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
     let refused = match policy {
@@ -133,8 +133,8 @@ fn list(target: &AdminTarget) -> Outcome {
     })
 }
 
-/// Returns the JSON object `keyspace` with its key count and size in bytes added, taken from the node's response
-/// `cluster`. Both are null if the node is still counting, or runs an older version that does not report them.
+/// Returns a copy of `keyspace` with its key count and size in bytes added. The numbers come from `cluster`, the node's
+/// response. They are null if the node is still counting, or is too old to report them.
 fn with_size(keyspace: &Value, cluster: &Value) -> Value {
     let size = cluster.list("keyspace_sizes").iter().find(|size| size["name"] == keyspace["name"]);
     let mut keyspace = keyspace.clone();

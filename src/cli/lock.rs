@@ -35,8 +35,8 @@ Exits with the command's code; with 3 if the lock was not acquired, and with 75 
 
 /// How often `rondo lock` checks that its child command is still running and that it still holds the lock's lease.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The delay between SIGTERM and SIGKILL when `rondo lock` stops its command. It is below half a second, the earliest
-/// time at which another client can acquire a lost lock.
+/// The delay between SIGTERM and SIGKILL when `rondo lock` stops its command. After a lock is lost, another client can
+/// acquire it in half a second at the earliest. The delay must be shorter than that.
 const KILL_AFTER: Duration = Duration::from_millis(400);
 
 /// The arguments of `rondo lock`.
@@ -73,8 +73,8 @@ pub(crate) struct ExecArguments {
 /// The running command.
 struct Running {
     child: Child,
-    /// True if the command runs in its own process group. On a terminal it stays in the foreground group instead, so
-    /// that it can read input.
+    /// True if the child command runs in its own process group. False on a terminal, where it must stay in the
+    /// foreground process group to read input.
     has_group: bool,
 }
 
@@ -129,14 +129,16 @@ impl Running {
         Ok(Running { child: wrapper.env("RONDO_FENCE", fence.to_string()).spawn()?, has_group })
     }
 
-    /// Waits for the command to exit, and returns its exit status. If the lock is lost, terminates the command and
-    /// returns `None`.
+    /// Waits for the child command to exit, and returns its exit status. If the lock is lost, terminates the command
+    /// and returns `None`.
     ///
-    /// A termination signal to this process is passed on to the command as SIGTERM. After such a signal, no process in
-    /// the command's own process group is left running, because the caller releases the lock next.
+    /// A termination signal to this process is forwarded to the command as SIGTERM. If the command has its own process
+    /// group, the whole group is then killed before this function returns. This matters because the caller releases the
+    /// lock next.
     fn supervise(mut self, lock: &Lock, mut signals: Signals) -> io::Result<Option<ExitStatus>> {
         if self.has_group {
-            // Ctrl-Z would stop only this process, and the command would outlive the lease.
+            // Catch and ignore Ctrl-Z. It would suspend only this process, and the child command would keep running
+            // after the lock's lease has expired.
             signals.add_signal(SIGTSTP)?;
         }
         let mut stop_requests = 0;
@@ -146,7 +148,7 @@ impl Running {
             }
             for signal in signals.pending().filter(|signal| *signal != SIGTSTP) {
                 stop_requests += 1;
-                // On a terminal, Ctrl-C reaches the command directly.
+                // Do not forward Ctrl-C on a terminal, because the child command receives it directly.
                 if self.has_group || signal != SIGINT {
                     self.signal(Signal::TERM);
                 }
@@ -168,7 +170,7 @@ impl Running {
 
     fn signal(&self, signal: Signal) {
         let pid = Pid::from_child(&self.child);
-        // Fails only if the processes have ended.
+        // Ignore an error: it means that the processes have already exited.
         let _ = if self.has_group { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
     }
 

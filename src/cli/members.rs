@@ -158,7 +158,7 @@ fn rebalance(
     target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, print)
 }
 
-/// Sends a cluster command that takes effect without first showing a plan. Prints the message `done` on success.
+/// Sends a cluster command that is applied immediately, without a preview. Prints the message `done` on success.
 pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) -> Outcome {
     target.order(wanted, |out, answer| {
         writeln!(out, "{done} (epoch {})", answer["epoch"])?;
@@ -166,7 +166,7 @@ pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) ->
     })
 }
 
-/// Prints the cluster's fault tolerance after a command.
+/// Prints how many nodes the cluster can lose once an admin command has taken effect.
 pub(super) fn print_can_lose(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
     let can_lose = &answer["can_lose"];
     can_lose.words("refused").iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
@@ -214,8 +214,8 @@ fn status(target: &AdminTarget) -> Outcome {
     Ok(if steps == 0 { Exit::Done } else { Exit::Unwell })
 }
 
-/// Prints the data movements that a cluster command causes. If the node's response `plan` includes a topology epoch,
-/// the movements have started; otherwise they are only a preview.
+/// Prints the data movements that a cluster command causes. `plan` is the node's response. If it has an `epoch`
+/// (topology version), the movements have started; otherwise this is only a preview.
 fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     if plan["steps"] == 0 {
         return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");

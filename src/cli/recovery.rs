@@ -21,8 +21,8 @@ exist only on those nodes. With this flag the remaining copies are authoritative
 Without --yes it only prints what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
 have all their copies again, and then remove them.";
 
-/// Prints the consequences of continuing without the permanently lost members. If the node's response `said` includes a
-/// topology epoch, the recovery was carried out; otherwise this is only a preview.
+/// Prints the consequences of continuing without the permanently lost members. `said` is the node's response. If it has
+/// an `epoch` (topology version), the recovery was carried out; otherwise this is only a preview.
 pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     let (names, voters, epoch) = (said.words("lost").join(", "), said.text("decided_by"), &said["epoch"]);
     let (is_done, is_written_off) = (!epoch.is_null(), said["is_written_off"] == true);

@@ -21,7 +21,7 @@ pub(super) fn is_redis_url(text: &str) -> bool {
 impl RedisServer {
     /// Connects and logs in. If the URL has no password, `REDISCLI_AUTH` is used, as by `redis-cli`.
     pub(super) fn connect(url: &str) -> Result<RedisServer, Failure> {
-        // The URL may contain a password, so no message repeats it.
+        // Error messages show the expected form instead of the URL, which may contain a password.
         let form = "expected redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss://… for TLS";
         let mut info = url.into_connection_info().map_err(|_| bad_input(format!("the URL is not valid: {form}")))?;
         let settings = info.redis_settings().clone();
@@ -42,7 +42,7 @@ impl RedisServer {
         Ok(server)
     }
 
-    /// Sends a pipeline and returns its replies.
+    /// Sends a pipeline of Redis commands, and returns the replies.
     pub(super) fn query<T: redis::FromRedisValue>(&mut self, pipeline: &redis::Pipeline) -> Result<T, Failure> {
         pipeline.query(&mut self.connection).map_err(|error| failure(&self.name, &error))
     }

@@ -3,8 +3,8 @@
 use rondo_client::{Error, Level, Refusal, Routing};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
-/// A more detailed message for `error`, which a request to `keyspace` at `level` returned. `None` if there is nothing
-/// to add.
+/// Returns a more detailed message for a refused request, or `None` if there is nothing to add. `keyspace` and `level`
+/// are the request's keyspace and consistency level.
 pub(crate) fn explain(error: &Error, routing: &Routing, keyspace: &[u8], level: Option<Level>) -> Option<String> {
     let Error::Refused { refusal, .. } = error else { return None };
     describe(*refusal, routing.keyspaces(), routing.nodes().len(), keyspace, level)
@@ -24,7 +24,8 @@ fn describe(
             let names: Vec<&str> = keyspaces.iter().map(|known| known.name.as_str()).collect();
             Some(format!("there is no keyspace {asked:?}; there are: {}", names.join(", ")))
         }
-        // The keyspace exists, so the user lacks permission: nodes return the same refusal in both cases.
+        // Nodes also return `UnknownKeyspace` when the user lacks permission. This keyspace exists, so that must be the
+        // cause.
         (Refusal::UnknownKeyspace, Some(_)) => Some(format!(
             "this user has no permission to do that in keyspace {asked:?}: an admin grants it with `rondo user set`"
         )),

@@ -16,7 +16,7 @@ use crate::summary::{Member, RingFacts, Summary};
 /// The version assumed for nodes that do not report theirs.
 const FIRST_VERSION: &str = "0.1.0";
 
-/// The answers of all cluster members to a status query, in the order of the nodes in the routing table.
+/// Each cluster member's response to a status query, in routing-table order.
 pub(super) struct Survey {
     routing: Arc<Routing>,
     answers: Vec<Answer>,
@@ -29,8 +29,8 @@ pub(super) enum Answer {
         version: String,
         report: MemberReport,
     },
-    /// The member could not be queried directly, because its TLS certificate does not match its advertised address.
-    /// `report` is instead derived from what another member has learned through gossip.
+    /// The member's status is known only from another member's gossip. A direct query failed, because the member's TLS
+    /// certificate does not match its advertised address.
     ByGossip {
         reason: String,
         report: MemberReport,
@@ -52,9 +52,9 @@ impl Survey {
         self.routing.nodes().iter().zip(&self.answers)
     }
 
-    /// Returns the cluster's health summary and its availability, that is, which quorums it has and how many more nodes
-    /// it can lose. If some members cannot reach each other, the availability is that of the member with the worst
-    /// view.
+    /// Returns the cluster's health summary and its availability. The availability says which quorums can be reached,
+    /// and how many more nodes may fail. During a network partition, it is computed from the viewpoint of the
+    /// worst-affected member.
     pub(super) fn judge(&self) -> (Summary, Availability) {
         let (ring, keyspaces) = (self.routing.ring(), self.routing.keyspaces());
         let reports = || self.members().filter_map(|(node, answer)| Some((node.id, answer.report()?)));
@@ -76,7 +76,7 @@ impl Survey {
         (Summary::of(&members, facts), availability)
     }
 
-    /// True if every member that answers can serve quorum requests for all keys.
+    /// True if every responding member can reach a quorum for all keys.
     pub(super) fn keeps_quorum(&self) -> bool {
         let reports: Vec<_> = self.members().map(|(node, answer)| (node.id, answer.report().cloned())).collect();
         Verdict::of(&reports).keeps_quorum
@@ -92,9 +92,8 @@ impl Answer {
     }
 }
 
-/// Requests the status report of the member `node` at its advertised address. `entry` is the routing table of the node
-/// that the operator named. If the member's TLS certificate does not match its address, the report is derived from
-/// `entry` instead.
+/// Requests the status of the member `node` at its advertised address. If the member's TLS certificate does not match
+/// that address, derives the status from `entry` instead. `entry` is the routing table received from the seed node.
 fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
     let Some(address) = &node.client_addr else {
         return Answer::None { reason: "its address is not known yet".to_owned() };
@@ -108,8 +107,8 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),
         },
         Err(error) if node.up && is_for_another_name(&error) => {
-            // Gossip does not say which member has a problem, so assume that this member may have any of the reported
-            // ones.
+            // Gossip reports the other members' health problems only in aggregate. Assume that this member may have any
+            // of them.
             let of_others = entry.extras().map(|extras| extras.troubles_of_others).unwrap_or_default();
             let report = MemberReport::new(entry.troubles().and(of_others), entry.sync(), entry.nodes());
             Answer::ByGossip { reason: error.to_string(), report }

@@ -80,9 +80,9 @@ impl Target {
             let Failure { exit, message } = Failure::of_read(&error);
             let remedy = match &error {
                 Error::Rejected { .. } if is_anonymous => LOGIN_REMEDY,
-                // The message already contains the remedy.
+                // Add no advice, because this error's message already says how to fix it.
                 Error::Rejected { .. } => return Failure { exit, message },
-                // An HTTP port's response does not parse as a welcome frame.
+                // The reply was not a valid handshake (welcome) frame. This happens when the address is an HTTP port.
                 Error::Unreachable { reason, .. } if reason.contains("welcome") => {
                     "check that this is the client port (7600 by default), not an HTTP port"
                 }

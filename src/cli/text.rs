@@ -34,7 +34,8 @@ pub(crate) fn key_bytes(typed: &str, is_hex: bool) -> Result<Vec<u8>, Failure> {
 /// characters, is shown in the hex form that `--key-hex` accepts.
 pub(crate) fn whole_key_text(key: &[u8]) -> String {
     let is_shown = |c: char| matches!(c, '"' | '\'' | '\\') || c.escape_debug().len() == 1;
-    // Text such as `0x41` is shown in hex too, because it could be mistaken for the hex form of another key.
+    // Also hex-encode a key whose text looks like hex, such as `0x41`. It could otherwise be mistaken for the hex form
+    // of another key.
     let looks_like_digits = |text: &str| text.starts_with("0x") && key_bytes(text, true).is_ok();
     match str::from_utf8(key) {
         Ok(text) if text.chars().all(is_shown) && !looks_like_digits(text) => text.to_owned(),
@@ -156,7 +157,7 @@ pub(crate) fn ttl_word(ttl: Option<Duration>) -> String {
     unit.map_or_else(String::new, |(name, unit)| format!("{}{name}", millis / unit))
 }
 
-/// Milliseconds since 1970.
+/// Converts `time` to milliseconds since 1970.
 pub(crate) fn unix_millis_of(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
@@ -164,7 +165,8 @@ pub(crate) fn unix_millis_of(time: SystemTime) -> u64 {
 /// The time unit suffixes with their lengths in milliseconds, largest first.
 const TIME_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
-/// Parses a duration of whole milliseconds, the unit of the protocol. A bare number is seconds.
+/// Parses a duration. A number without a unit means seconds. Rejects fractions of a millisecond, because the protocol
+/// counts in milliseconds.
 pub(crate) fn parse_time(typed: &str) -> Result<Duration, String> {
     let is_bare = !typed.is_empty() && typed.bytes().all(|byte| byte.is_ascii_digit());
     let duration = rondo_command_line::parse_duration(&format!("{typed}{}", if is_bare { "s" } else { "" }))?;

@@ -21,13 +21,14 @@ pub(crate) const HELP: &str = "Examples:
 
 Press q or Ctrl-C to quit. If the output is not a terminal, it prints once and exits.";
 
-/// The keys that quit: q, Ctrl-C and Ctrl-D. The terminal mode delivers the last two as ordinary characters.
+/// The key presses that quit `rondo top`: q, Ctrl-C and Ctrl-D. The terminal is set to deliver the last two as ordinary
+/// characters.
 const ENDS: [u8; 3] = [b'q', 3, 4];
 /// Timeout of one poll for a key press.
 const KEY_WITHIN: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 /// The characters that draw the bars of a sparkline, from lowest to highest.
 const COLUMNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// The number of bars in the sparkline, which together cover the last 80 seconds.
+/// The number of bars in the sparkline. The whole sparkline covers the last 80 seconds.
 const COLUMNS_SHOWN: usize = 40;
 /// Width at which text is wrapped.
 const TEXT_COLUMNS: usize = 80;
@@ -50,7 +51,7 @@ pub(crate) fn top(arguments: &TopArguments) -> Outcome {
         io::stdout().write_all(text_of(&look()?, usize::MAX).as_bytes())?;
         return Ok(Exit::Done);
     }
-    // Report an unreachable node before switching screens.
+    // Query the node once before entering full-screen mode, so that a connection error is printed normally.
     let first = look()?;
     let stop = signals::listen(Hangup::Ends)?;
     // Poll on a separate thread, so that an unresponsive node does not delay key presses.
@@ -132,8 +133,8 @@ impl Drop for Screen {
     }
 }
 
-/// Renders the `rondo top` screen in at most `rows` lines. If space is short, the lines of reachable members and idle
-/// CPU cores are omitted first.
+/// Renders the `rondo top` screen in at most `rows` lines. If not everything fits, it first omits reachable members and
+/// idle CPU cores.
 fn text_of(overview: &Value, rows: usize) -> String {
     let word = |place: &str| overview.pointer(place).and_then(Value::as_str).unwrap_or_default();
     let list = |name: &str| overview[name].as_array().cloned().unwrap_or_default();

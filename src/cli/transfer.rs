@@ -29,11 +29,12 @@ pub(super) struct Record {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ExpiringValue {
     pub(super) bytes: Bytes,
-    /// The expiry time in milliseconds since 1970. `None` means that the record specifies none.
+    /// The expiry time in milliseconds since 1970, or `None` if the imported or exported record has none.
     pub(super) expires_at: Option<u64>,
 }
 
-/// The JSON form of one line of an export. The entries of its `siblings` list use the same form.
+/// One JSON line of an export file. The entries of its `siblings` list (a key's concurrent values) have the same
+/// structure.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
 struct Line<'a> {
@@ -187,7 +188,7 @@ impl ProgressFile {
     }
 
     pub(super) fn remove(&self) {
-        // Ignore errors: a short transfer may never have written the file.
+        // Ignore errors: a short import or export may never have created the progress file.
         let _ = std::fs::remove_file(&self.path);
     }
 }

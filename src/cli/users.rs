@@ -129,7 +129,8 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
 fn create(arguments: &UserArguments) -> Outcome {
     let name = &arguments.name;
     let created = arguments.order("create").map_err(|Failure { exit, message }| match exit {
-        // The user may have been created, but the response with the password never arrived.
+        // The outcome is unknown. The user may have been created, but the response with its generated password never
+        // arrived.
         Exit::Unknown => Failure::new(
             exit,
             format!(
@@ -196,8 +197,8 @@ pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
 
 /// Fails if the answer comes from a version of rondo that does not support users.
 pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure> {
-    // A node that supports this path answers in JSON or names what it did not find. A generic 404 page means an older
-    // version.
+    // An older version returns its generic 404 page. A version that supports users returns JSON, or a 404 that names
+    // what was not found.
     if answer.status == 404 && answer.body.starts_with("rondo\n") {
         let what = format!("{admin} runs a version that does not support users: upgrade all nodes first");
         return Err(Failure::new(Exit::Refused, what));

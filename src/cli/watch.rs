@@ -134,8 +134,8 @@ fn key_json(key: &[u8], get: &Get) -> Value {
     object
 }
 
-/// Prints one JSON line of `rondo watch`, and flushes standard output. The flush ensures that a saved resume cursor is
-/// never ahead of the printed changes.
+/// Prints one JSON line of `rondo watch`. Standard output is line-buffered, so the line is flushed immediately. A saved
+/// resume cursor is therefore never ahead of the printed changes.
 fn print(line: &Value) -> io::Result<()> {
     writeln!(io::stdout().lock(), "{line}")
 }
@@ -170,7 +170,8 @@ fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Failure {
 
 /// Saves the change feed's resume cursor in `file`, replacing the file atomically.
 fn save_cursor(file: &Path, cursor: &FeedCursor) -> Result<(), Failure> {
-    // After a power cut the cursor must not be ahead of the output. Pipes and terminals cannot be synced.
+    // Sync standard output first, so that the saved cursor is not ahead of the output after a power failure. Only real
+    // I/O errors count, because syncing always fails on pipes and terminals.
     if let Err(error @ (Errno::IO | Errno::NOSPC | Errno::DQUOT)) = rustix::fs::fdatasync(io::stdout()) {
         return Err(io::Error::from(error).into());
     }

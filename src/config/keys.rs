@@ -13,7 +13,8 @@ use super::problem::Problems;
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, REDIS_PORT, REST_PORT, SCRUB_SHARE_PERCENT};
 use crate::logging::LogFormat;
 
-/// The settings. docs/rondo.toml documents each one, with its unit and the meaning of `None`.
+/// All settings of a node, one field per key of the configuration file. docs/rondo.toml documents each one, with its
+/// unit and the meaning of `None`.
 #[derive(Deserialize, Serialize, Clone, Debug)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct Keys {
@@ -107,7 +108,7 @@ impl Default for Keys {
             cache_mib: None,
             store_cache_mib: 64,
             filter_mib: None,
-            // Sled usually takes twice the size of its data, and more after deletes.
+            // The default engine, sled, usually needs twice the size of its data, and more after deletes.
             engine: "sled".to_owned(),
             disk_free_min_mib: 256,
             repair_mib_per_second: (REPAIR_BYTES_A_SECOND.get() >> 20) as i64,
@@ -117,7 +118,7 @@ impl Default for Keys {
             connections_max: 10_000,
             // Shorter than the 30 s after which container runtimes kill the process.
             drain_seconds: 20,
-            // Weekly, so that damage is found while the other replicas are still intact.
+            // Scrub weekly, so that corruption is found while the other replicas are still intact.
             scrub_interval_hours: 24 * 7,
             scrub_share_percent: SCRUB_SHARE_PERCENT.into(),
             slow_request_millis: 500,

@@ -1,8 +1,8 @@
 //! The settings of a node: the configuration file and the flags, merged with the defaults and validated.
 //!
-//! [`flags`] and the file provide values under the names in [`keys`], [`resolve`] checks them against each other, and
-//! [`Settings`] holds the result. Whether the machine allows them (ports, file descriptors) is checked when the node
-//! starts.
+//! [`keys`] defines the settings, and [`flags`] and the file supply their values. [`resolve`] checks that the values
+//! are consistent, and [`Settings`] holds the result. Resources such as ports and file descriptors are checked later,
+//! when the node starts.
 
 pub(crate) mod flags;
 pub(crate) mod keys;
@@ -38,7 +38,7 @@ pub(crate) struct Settings {
     pub(crate) drain_limit: Duration,
     /// The schedule of automatic scrubs, which verify the checksums of all stored data.
     pub(crate) scrub: ScrubSchedule,
-    /// All effective settings by name, including defaults.
+    /// The effective value of every setting, including defaults, under its name in the configuration file.
     pub(crate) keys: keys::Keys,
 }
 

@@ -35,7 +35,8 @@ pub(super) fn check_address(address: &str) -> Result<(), Complaint> {
     Err((format!("{address:?} is not an address with a port"), ADDRESS_FORM.to_owned()))
 }
 
-/// True if `name` can be a host name. It needs a letter: otherwise it is an IP address, or a malformed one.
+/// True if `name` is a valid host name. It must contain a letter, which rules out IP addresses, including malformed
+/// ones.
 pub(super) fn is_host_name(name: &str) -> bool {
     name.bytes().all(is_of_name) && name.bytes().any(|byte| byte.is_ascii_alphabetic())
 }
@@ -44,8 +45,7 @@ pub(super) fn is_host_name(name: &str) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ListenAt {
     pub(crate) first: SocketAddr,
-    /// Further addresses to which the listener's host name resolves. The listener binds each of them too, if this
-    /// machine has that address.
+    /// Additional addresses that the listener's host name resolves to. Each is bound too, if it exists on this machine.
     pub(crate) beside: Vec<SocketAddr>,
 }
 
@@ -56,8 +56,8 @@ pub(crate) struct ListenAt {
 pub(super) fn look_up_listener(address: &str) -> Option<ListenAt> {
     let mut found = look_up(address).ok()?.into_iter();
     let first = found.next()?;
-    // Bind additional addresses only if they are loopback and the port is fixed: with port 0, each would get a
-    // different port.
+    // Bind the name's other addresses only if they and the first are loopback. Skip them for port 0, because each would
+    // get a different port.
     let beside = found.filter(|address| address.ip().is_loopback() && first.ip().is_loopback() && first.port() != 0);
     Some(ListenAt { first, beside: beside.collect() })
 }

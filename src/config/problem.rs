@@ -40,7 +40,7 @@ impl Problems {
     /// Merges the settings: flags override the file, which overrides the defaults. Returns `None` if the file cannot be
     /// parsed.
     pub(super) fn merge(&mut self) -> Option<Keys> {
-        // Only errors from parsing the text have a line number, so the file is first parsed without the flags.
+        // Parse the file by itself first, before merging in the flags. Only errors from this step carry a line number.
         if let Err(error) = toml::from_str::<Keys>(&self.text) {
             let offset = error.span().map_or(0, |span| span.start);
             match self.odd_character_near(offset) {

@@ -99,7 +99,7 @@ pub(crate) fn resolve(
         shards,
         cores,
         memtable_bytes: mib(keys.memtable_mib),
-        // These three are set by `resolve_memory`.
+        // The next three fields are placeholders; `resolve_memory` sets them later.
         cache_bytes: 0,
         cache_sizing: CacheSizing::Fixed,
         filter_bytes: 0,
@@ -140,8 +140,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// Returns the per-shard rate limit for fills (copying whole ranges to an empty replica), in bytes per second. If the
-/// operator has changed the repair rate but set no fill rate, the repair rate applies to fills too.
+/// Returns the rate limit for streaming whole ranges to an empty replica (a "fill"), in bytes per second per shard. If
+/// no fill rate is configured but the repair rate was changed, the repair rate is used.
 fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     let (repair, shards) = (keys.repair_mib_per_second.unsigned_abs() << 20, u64::from(shards.get()));
     let rate = match keys.fill_mib_per_second.unsigned_abs() << 20 {
@@ -275,7 +275,8 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     let mut default = cores.len();
     if cores.is_empty() {
         cores = usable.clone();
-        // More shards than the quota allows would be throttled repeatedly, which stalls their requests.
+        // Limit the default shard count to the CPU quota. With more shards, the kernel would repeatedly throttle the
+        // process and stall requests.
         default = machine.quota.unwrap_or(usize::MAX).min(cores.len());
     }
     let most = cores.len();
@@ -376,7 +377,7 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     let (has, shards) = (memory >> 20, node.shards);
     let what =
         format!("the node may use {bound} (for {shards} shards), but this machine or control group has {has} MiB");
-    // Attribute the problem to the largest setting.
+    // Report the error against the largest memory setting.
     let shares = [
         (keys.memtable_mib, "memtable-mib"),
         (keys.store_cache_mib, "store-cache-mib"),

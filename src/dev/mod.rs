@@ -100,16 +100,16 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     Ok(stop_all(&mut children))
 }
 
-/// Asks the first of the newly started nodes to create the cluster, and retries until it succeeds. Returns early on a
-/// timeout, a signal or the exit of a node. The caller must detect and handle those three cases.
+/// Asks the first node to create the cluster, and retries until it succeeds. Gives up silently on a timeout, on a
+/// signal, or if a node exits. The caller must check for those three cases.
 fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     let started = Instant::now();
     while started.elapsed() < DEV_READY_WITHIN
         && stop.is_empty()
         && children.iter_mut().all(|child| child.end().is_none())
     {
-        // The first node refuses to initialise the cluster until all nodes are waiting to join. It answers 409 if the
-        // cluster already exists.
+        // The node refuses this request until all nodes are waiting to join. A 409 means that the cluster already
+        // exists, and counts as success.
         let answer = http_client::post(&children[0].node.admin_address(), "/admin/cluster/init", &Value::Null);
         if answer.is_ok_and(|answer| matches!(answer.status, 200 | 409)) {
             break;
@@ -118,8 +118,8 @@ fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     }
 }
 
-/// Waits until no node reports a problem in its `/status` response. `reasons` lists the JSON pointers of the fields to
-/// check. Returns false if a signal arrives first.
+/// Polls each node's `/status` until no node reports a problem. `reasons` holds JSON pointers to the fields that can
+/// report one. Returns false if a signal arrives first.
 fn wait_until_well(
     children: &mut [Child],
     stop: &flume::Receiver<&'static str>,
@@ -147,9 +147,8 @@ fn wait_until_well(
     }
 }
 
-/// Returns the reason why the node process `child` is not ready yet, or `None` if it is ready. `reasons` lists the JSON
-/// pointers of the `/status` fields that can hold such a reason. Fails if another process answers at the node's admin
-/// address.
+/// Returns why the node `child` is not ready yet, or `None` if it is ready. `reasons` holds JSON pointers to the
+/// `/status` fields to check. Fails if a different process is listening on the node's admin address.
 fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Failure> {
     let status = match http_client::get(&child.node.admin_address(), "/status") {
         Ok(answer) if answer.status == 200 => serde_json::from_str(&answer.body).unwrap_or(Value::Null),

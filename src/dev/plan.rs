@@ -49,8 +49,8 @@ const PORTS_APART: u16 = 10;
 const LOG_TAIL_BYTES: usize = 2000;
 
 impl Plan {
-    /// Plans the nodes that `rondo dev` runs. If the directory already holds node data, plans those nodes again, except
-    /// any that left the cluster. Otherwise plans a new set of nodes.
+    /// Determines which nodes `rondo dev` runs. If the directory holds data from an earlier run, reuses those nodes,
+    /// except any that left the cluster. Otherwise lays out a new cluster.
     pub(super) fn new(arguments: &DevArguments, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(&arguments.data);
         if kept.is_empty() {
@@ -120,8 +120,8 @@ impl Plan {
         Ok(Plan { directory, nodes })
     }
 
-    /// Plans the nodes for `rondo dev add`. The plan lists the nodes already running in `directory`, and then the node
-    /// to start. If a previously added node is stopped, that node is restarted; otherwise a new node is created.
+    /// Builds the plan for `rondo dev add`: the nodes already running in `directory`, followed by the node to start.
+    /// That is a previously added node if one is stopped, and otherwise a new node.
     pub(super) fn of_running(directory: &Path, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(directory);
         let settings_of = |number: &u16| {
@@ -136,8 +136,8 @@ impl Plan {
         };
         let port_of = |address: &String| address.parse().ok().map(|address: SocketAddr| address.port());
         let port = port_of(&settings.listen).unwrap_or(CLIENT_PORT);
-        // The nodes listed in `join` were started by `rondo dev` itself. The user restarts them by hand, so `rondo dev
-        // add` skips them.
+        // The `join` setting lists the cluster's original nodes, which `rondo dev` started. `rondo dev add` never
+        // restarts these; the user does that by hand.
         let founders: Vec<u16> = settings.join.iter().filter_map(port_of).collect();
         let arguments = DevArguments {
             command: None,
@@ -207,8 +207,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Creates the directory of `rondo dev` and each node's data directory in it, with mode 0700. If the outer
-    /// directory already exists, it gets that mode only if it contains nothing but files of the nodes.
+    /// Creates the `rondo dev` directory and the nodes' data directories inside it, with mode 0700. An existing
+    /// `rondo dev` directory keeps its mode if it contains unrelated files.
     fn make_directories(&self) -> io::Result<()> {
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);

@@ -23,7 +23,7 @@ struct RefusalCount {
     /// The start of the current one-second window.
     since: Option<Instant>,
     lines: u32,
-    /// The number of refused logins that the rate limit kept out of the log.
+    /// The number of refused logins that were not logged because of the rate limit.
     untold: u64,
 }
 
@@ -62,7 +62,7 @@ impl RefusalCount {
     }
 }
 
-/// Logs a command and its outcome. `content` is the command as the node parsed it.
+/// Writes an admin command and its outcome to the audit log. `content` is the command as the node parsed it.
 pub(crate) fn log_command(
     caller: &Caller,
     (method, route): (&Method, &str),

@@ -1,10 +1,10 @@
-//! Accepts, serves and closes the connections of an HTTP port. A port that is at its connection limit still accepts a
-//! new connection, and evicts an existing one. A flood of connections therefore cannot lock out a health probe.
+//! Accepts, serves and closes the connections of an HTTP port. At its connection limit, the port evicts an existing
+//! connection to admit a new one. A flood of connections therefore cannot lock out a health probe.
 //!
-//! The node's other ports limit only their *pending* connections, which have not finished the handshake. HTTP has no
-//! handshake that identifies a client, so every HTTP connection counts as pending, even an idle one. At the limit,
-//! [`PendingConnections`] selects the connection to evict. An evicted connection stays open until its current request
-//! is answered, unless too many evicted connections are already open.
+//! The limit is enforced by [`PendingConnections`], which also chooses the connection to evict. On the node's other
+//! ports, it counts only connections that have not finished the handshake. HTTP has no handshake that identifies a
+//! client, so here it counts all connections, even idle ones. An evicted connection stays open until its current
+//! request is answered, unless too many evicted connections are already open.
 //!
 //! The first byte of a connection shows whether it uses TLS. An incomplete TLS handshake has the same limits as an
 //! incomplete request.
@@ -82,15 +82,15 @@ impl HangUp {
         self.0.notify_one();
     }
 
-    /// An identifier of the connection, unique among the open connections.
+    /// Returns an ID for this connection. No other open connection has the same ID.
     pub(crate) fn connection(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 }
 
-/// Serves HTTP connections until `closing` completes. Then waits until every request is answered, and each client has
-/// either read its response or stopped reading. `evicted` counts the connections that were closed because of the
-/// connection limit.
+/// Serves HTTP connections until `closing` completes, and then drains them. Draining ends when all requests are
+/// answered, and each client has read its response or stopped reading. `evicted` counts the connections that were
+/// closed because of the connection limit.
 pub(crate) async fn serve(
     listeners: Vec<Listener>,
     routes: Router,
@@ -118,7 +118,7 @@ pub(crate) async fn serve(
             }
         };
         while let Some(ended) = serving.try_join_next() {
-            // Skip aborted tasks: their connections were already removed on eviction (see below).
+            // Skip aborted tasks. A task is aborted only on eviction, which has already removed its connection.
             let Ok(ended) = ended else { continue };
             pending_connections.leave(ended);
             open.remove(&ended);
@@ -166,8 +166,8 @@ async fn accept(listeners: &[Listener]) -> io::Result<Accepted> {
 }
 
 impl Accepted {
-    /// The source IP address by which the connection limits group this connection. A connection to the Unix admin
-    /// socket gets an address that no TCP connection has, so that a flood from localhost cannot lock out the operator.
+    /// Returns the source IP address that is used for per-address connection limits. The Unix admin socket gets a dummy
+    /// address that no TCP client can have. A flood from localhost therefore cannot lock out the operator.
     fn address(&self) -> IpAddr {
         match self {
             Accepted::Tcp(_, from) => from.ip(),
@@ -185,8 +185,8 @@ impl Accepted {
                 return Ok((Box::new(stream), Arrival::Socket { uid }));
             }
         };
-        // Make the kernel close the connection if the client stops reading its response. If setting the option fails,
-        // only eviction closes such a connection.
+        // Make the kernel close the connection if the client stops reading its response. Ignore a failure to set this
+        // option: the connection can still be evicted.
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, HTTP_ANSWER_TAKEN_WITHIN.as_millis() as u32);
         // Disable Nagle's algorithm, or the end of a long response can wait 40 ms for the client's delayed ACK.
         let _ = stream.set_nodelay(true);
@@ -201,8 +201,8 @@ impl Accepted {
             return Ok((Box::new(stream), arrival));
         }
         let stream = TlsAcceptor::from(certificate.http_config_at(own)).accept(stream).await?;
-        // Send the ACK immediately: a client that uses Nagle's algorithm holds back its request until the end of the
-        // handshake is acknowledged.
+        // Acknowledge the end of the TLS handshake immediately. A client that uses Nagle's algorithm does not send its
+        // request until it gets this ACK.
         let _ = rustix::net::sockopt::set_tcp_quickack(stream.get_ref().0, true);
         Ok((Box::new(stream), arrival))
     }
@@ -247,8 +247,8 @@ fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
     http
 }
 
-/// Serves one connection until the client closes it, it is evicted, or no request arrives within `limits.head_within`.
-/// The sender of `port` is dropped when the HTTP port shuts down.
+/// Serves one HTTP connection. Returns when the client closes it, when it is evicted, or when no request arrives within
+/// `limits.head_within`. The channel `port` closes when the HTTP port shuts down.
 async fn serve_one(
     stream: Accepted,
     routes: Router,
@@ -311,7 +311,8 @@ async fn serve_one(
     }
 }
 
-/// Returns when a connection has stalled: no request is in progress, and the client reads almost nothing.
+/// Waits until the connection stalls, that is, until no request is in progress and the client is reading almost
+/// nothing.
 async fn stalled(requests: &Requests, traffic: &Traffic) {
     let is_idle = || requests.under_way.load(Ordering::Relaxed) == 0;
     loop {

@@ -1,7 +1,7 @@
-//! Authentication on the HTTP ports: checks the login of each request against the users of the cluster.
+//! Authentication on the HTTP ports: checks each request's credentials against the cluster's users.
 //!
-//! Until the node has finished starting, the users are read from its data directory. A node that belongs to no cluster
-//! yet has no users, and allows anonymous access only if it has no cluster key.
+//! While the node is starting, the users are read from its data directory. A node that has not joined a cluster yet has
+//! no users. It allows anonymous access, unless a cluster encryption key is configured.
 
 use rondo_storage::Keyring;
 use std::fmt;
@@ -48,23 +48,22 @@ pub(crate) struct Caller {
     pub(crate) arrival: Arrival,
 }
 
-/// The rules and the state by which the HTTP ports admit connections and requests.
+/// Authentication and access control for the HTTP ports.
 pub(crate) struct HttpEntrance {
     pub(crate) names: OwnNames,
     pub(crate) certificate: Arc<ServerCertificate>,
     anonymous_clients: Arc<AnonymousClients>,
     lifecycle: Arc<Lifecycle>,
     data: PathBuf,
-    /// True if clients on other machines may connect without a login, provided that the cluster allows anonymous
-    /// access.
+    /// True if anonymous access, where the cluster allows it, is also open to clients on other machines.
     is_open: bool,
     keyring: Keyring,
     stored: Mutex<Option<(Instant, Arc<Access>)>>,
     refused: RefusedLogins,
 }
 
-/// The HTTP path for user management. Requests to it are not recorded in the list of clients that connect without a
-/// login.
+/// The HTTP path for user management. The node tracks which clients connect without a login, but ignores requests to
+/// this path.
 pub(crate) const USERS_PATH: &str = "/admin/users";
 
 /// The `WWW-Authenticate` header of 401 responses. It makes a browser prompt for a user name and password.
@@ -142,16 +141,17 @@ impl HttpEntrance {
         let login = credentials(&head.headers);
         let is_forwarded = FORWARDING_HEADERS.iter().any(|name| head.headers.contains_key(*name));
         self.with_access(|access| {
-            // A cluster without users ignores credentials, because a proxy in front of it may forward the proxy's own
-            // login.
+            // Ignore credentials if the cluster has no users. A reverse proxy may forward a login that was meant for
+            // the proxy itself.
             let has_users = !access.allows_anonymous || !access.users.is_empty();
             let login = login.as_ref().filter(|_| has_users).map(|(user, password)| (user.as_str(), password.as_str()));
-            // A local proxy may forward a password unencrypted, but its anonymous callers do not count as local.
+            // A request forwarded by a local proxy counts as local only if it has credentials. The proxy can then pass
+            // on a password without TLS, but its anonymous callers are treated as remote.
             let is_trusted = is_local && (login.is_some() || !is_forwarded);
             let entrance = Entrance { is_local: is_trusted, is_encrypted, is_open: self.is_open };
             let principal = access.admit(entrance, login).map_err(|error| match error {
-                // Refuse instead of asking for a login: a 401 would prompt the remote client to send its password
-                // unencrypted.
+                // Do not ask a remote client without TLS to log in. A 401 would prompt it to send its password
+                // unencrypted, so refuse it outright.
                 LoginError::Needed if !is_local && !is_encrypted => LoginError::Exposed,
                 LoginError::Needed | LoginError::Wrong | LoginError::Exposed => error,
             })?;
@@ -171,7 +171,7 @@ impl HttpEntrance {
         caller.principal.is_none_or(|principal| self.with_access(|access| access.allows(principal, action)))
     }
 
-    /// Calls `look` with the current users and rights.
+    /// Passes the cluster's current users and their permissions to the callback `look`.
     pub(crate) fn with_access<T>(&self, look: impl FnOnce(&Access) -> T) -> T {
         match self.lifecycle.with_node(Node::view) {
             Some(view) => look(&view.access),
@@ -189,7 +189,8 @@ impl HttpEntrance {
         self.refused.log_suppressed();
     }
 
-    /// The users as stored in the data directory, cached for a short time.
+    /// Reads the cluster's users from the data directory, for use while the node is not serving. The result is cached
+    /// briefly.
     fn stored_access(&self) -> Arc<Access> {
         let mut stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((read_at, access)) = &*stored

@@ -32,8 +32,8 @@ pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, USERS_PAT
 /// The limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ListenerLimits {
-    /// Limits the number of open connections, including idle ones. An evicted connection may stay open until its last
-    /// response is sent. Such connections do not count here, and have a separate limit of the same size.
+    /// The limit on open connections, including idle ones. Evicted connections that are still sending their last
+    /// response do not count towards it. They have a separate limit of the same size.
     pub(crate) pending_connections: PendingLimits,
     /// The time allowed for receiving a request's headers, measured from the start of the connection or from its
     /// previous response.
@@ -44,7 +44,7 @@ pub(crate) struct ListenerLimits {
     pub(crate) window_bytes: u32,
 }
 
-/// The host names that requests may use, besides IP addresses and `localhost`.
+/// The host names that are accepted in a request's `Host` header, in addition to IP addresses and `localhost`.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnNames(pub(crate) Vec<String>);
 
@@ -59,8 +59,8 @@ impl OwnNames {
             let text = "unknown Host header: use an IP address, localhost, or a name listed in http-hosts";
             return Err((StatusCode::MISDIRECTED_REQUEST, text));
         }
-        // Any web page in a browser on this machine can reach loopback. Browsers add an `Origin` header to a page's
-        // state-changing requests, so refuse those.
+        // Prevent cross-site request forgery: any web page in a local browser can send requests to loopback. Browsers
+        // add an `Origin` header to state-changing requests, so refuse those that have one.
         let changes_something = !request.method.is_safe();
         if changes_something && request.headers.contains_key(header::ORIGIN) || is_of_another_page(&request.headers) {
             return Err((StatusCode::FORBIDDEN, "requests from web pages are not accepted on this port"));
@@ -85,8 +85,8 @@ fn is_of_another_page(headers: &HeaderMap) -> bool {
     says("sec-fetch-site", &["cross-site", "same-site"]) && !says("sec-fetch-mode", &["navigate"])
 }
 
-/// Creates a single-threaded runtime, and registers the listeners with it. Their backlog holds [`HTTP_BACKLOG`]
-/// connections.
+/// Creates a single-threaded Tokio runtime, and registers the listeners with it. Sets each listener's backlog to
+/// [`HTTP_BACKLOG`].
 pub(crate) fn open(listeners: Vec<TcpListener>) -> io::Result<(Runtime, Vec<Listener>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let entered = runtime.enter();

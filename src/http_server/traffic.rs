@@ -1,8 +1,8 @@
-//! Counts the bytes of one HTTP connection, and limits how many it reads each time it is polled. The code calls one
-//! poll a turn.
+//! Counts the bytes of one HTTP connection, and limits how many it reads per poll. In this module, a *turn* is one
+//! poll.
 //!
-//! The HTTP/2 library buffers all received data, up to the flow-control window, before a request handler can count that
-//! data against the memory budget. To bound this uncounted memory, a connection yields after reading
+//! The HTTP/2 library buffers received data, up to the flow-control window. That data does not count against the memory
+//! budget until a request handler sees it. To bound this uncounted memory, a connection yields after reading
 //! [`HTTP_TURN_BYTES`]. Further data stays in the kernel until the handlers have consumed or dropped the bytes already
 //! read.
 
@@ -29,7 +29,7 @@ pub(super) struct Metered<S> {
 }
 
 impl Traffic {
-    /// Polls an HTTP connection once, and allows it to read another `HTTP_TURN_BYTES` bytes during that poll.
+    /// Polls an HTTP connection once, after resetting its per-poll read limit to `HTTP_TURN_BYTES`.
     pub(super) fn poll_turn<F: Future>(&self, connection: Pin<&mut F>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.read_in_turn.store(0, Ordering::Relaxed);
         connection.poll(cx)

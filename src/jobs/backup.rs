@@ -35,14 +35,14 @@ pub(crate) struct BackupOrder {
     to: Location,
     /// Back up only this keyspace.
     pub(super) keyspace: Option<String>,
-    /// The ID of the earlier backup on which this incremental backup builds. The default is the newest backup, if it is
+    /// The ID of the backup to use as the base of this incremental backup. The default is the newest backup, if it is
     /// suitable.
     pub(super) parent: Option<String>,
     /// Force a full backup.
     #[serde(default)]
     pub(super) full: bool,
-    /// Make a full backup if the last full one is at least this many seconds old. Nodes of version 0.1.0 reject this
-    /// field.
+    /// Make a full backup if the last full one is at least this many seconds old. Nodes that run rondo 0.1.0 reject
+    /// requests with this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) full_after_seconds: Option<u64>,
     /// Back up all members of the cluster. If `to` is a directory, each member writes to that path on its own machine.
@@ -50,7 +50,7 @@ pub(crate) struct BackupOrder {
     pub(super) cluster: bool,
 }
 
-/// A backup request that was validated against the node.
+/// A validated request to back up this node.
 pub(super) struct Plan {
     order: BackupOrder,
     /// The manifest of the new backup. It does not list the backup's files yet.
@@ -62,7 +62,7 @@ pub(super) struct Plan {
     common: Option<String>,
 }
 
-/// A snapshot of a shard's store.
+/// A shard's state after its checkpoint, and a snapshot of its data files.
 type Store = (JobStart, ShardSnapshot);
 
 impl BackupOrder {
@@ -74,8 +74,8 @@ impl BackupOrder {
 }
 
 /// Validates a backup request against the node's state. If the destination is a directory, also checks that it can be
-/// opened and that the requested parent backup is suitable. An S3 bucket may be slow to respond, so those checks are
-/// left to the backup job.
+/// opened and that the requested parent backup is suitable. For S3, which may be slow to respond, the backup job makes
+/// those checks later.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
@@ -114,7 +114,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
 /// Checks that this node can write backups to `to`.
 pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
     let plan = plan(lifecycle, BackupOrder::scheduled(to, 0), None)?;
-    // Open with the stop flag already set, so that an unreachable destination fails immediately.
+    // Passing a stop flag that is already set disables retries, so that an unreachable destination fails immediately.
     let repository = plan.open(Arc::new(AtomicBool::new(true)));
     repository.and_then(|repository| repository.check_writable()).map_err(NotBegun::bad)
 }
@@ -158,7 +158,7 @@ fn make(
         Base::Increment(chain) => {
             (BackupManifest { parent: Some(chain.newest().id.clone()), ..plan.manifest.clone() }, Some(&**chain))
         }
-        // Generate a fresh ID, because a failed incremental attempt may have taken the planned one.
+        // Generate a new backup ID. A failed attempt at an incremental backup may already have used the planned ID.
         Base::Full(_) => {
             (BackupManifest { id: backup_id(unix_millis(), &plan.manifest.node), ..plan.manifest.clone() }, None)
         }
@@ -210,9 +210,8 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     Ended { state, message, result }
 }
 
-/// Takes the snapshots that a backup copies: checkpoints every shard, and then snapshots its store. Records the current
-/// topology in `manifest`. Starts over if the topology epoch changed in the meantime, because keys may have moved
-/// between nodes.
+/// Checkpoints every shard, and takes the snapshots that the backup copies. Records the current topology in `manifest`.
+/// Starts over if the topology changed in the meantime, because keys may have moved between nodes.
 fn look(
     lifecycle: &Lifecycle,
     plan: &Plan,
@@ -246,7 +245,7 @@ fn look(
 }
 
 /// Selects the cluster settings to save in the backup. A single-keyspace backup omits users and certificate
-/// authorities, because it may be shared with other people.
+/// authorities, because such a backup may be given to other people. It also omits the backup schedule.
 fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
     let Topology { keyspaces, access, backups, .. } = topology;
     let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };

@@ -4,15 +4,16 @@ use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
 
 use super::BackupOrder;
 
-/// The base of the next backup: a chain of earlier backups if it is incremental, or nothing if it is a full backup.
+/// Whether the next backup is full or incremental. An incremental one holds the chain of earlier backups that it builds
+/// on.
 pub(super) enum Base {
     Increment(Box<Chain>),
-    /// The next backup is a full one. The field is the reason why an intended incremental backup is impossible. It is
-    /// `None` if a full backup was requested or is due, or if this is the first backup.
+    /// The next backup is a full one. If it is a fallback, the field explains why an incremental backup is impossible.
+    /// The field is `None` if a full backup was requested or is due, or if this is the first backup.
     Full(Option<String>),
 }
 
-/// The properties of a node's next backup that determine its parent.
+/// The inputs for choosing the parent of a node's next backup, that is, the earlier backup on which it builds.
 pub(super) struct NextBackup<'a> {
     pub(super) repository: &'a Repository,
     pub(super) order: &'a BackupOrder,
@@ -21,8 +22,8 @@ pub(super) struct NextBackup<'a> {
 }
 
 impl NextBackup<'_> {
-    /// Fails if the user named a parent for the incremental backup, and that parent's manifest shows it to be
-    /// unsuitable. Reads only the manifest.
+    /// If the user chose a parent for the incremental backup, checks that it is suitable. Reads only the parent's
+    /// manifest.
     pub(super) fn check_named_parent(&self) -> Result<(), BackupError> {
         let Some(id) = &self.order.parent else { return Ok(()) };
         self.why_unfit(&self.repository.manifest(id)?).map_or(Ok(()), |why| Err(refusal(id, &why)))
@@ -37,8 +38,8 @@ impl NextBackup<'_> {
         let full = |why: &str| Ok(Base::Full((!self.order.full).then(|| format!("{}: {why}", newest.id))));
         match &newest.manifest {
             Err(error) => return full(&error.to_string()),
-            // Do not choose a version 0.1.0 backup automatically, because it omits some keys. The operator may still
-            // name it as the parent, since an incremental backup adds those keys.
+            // Do not automatically use a backup from rondo 0.1.0 as the parent, because it omits some keys. The
+            // operator may still choose it explicitly; the incremental backup then adds the omitted keys.
             Ok(parent) if !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys) => {
                 return full(
                     "the parent backup was made by version 0.1.0, whose backups omit keys that were copied to a new \
@@ -53,16 +54,17 @@ impl NextBackup<'_> {
         self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
     }
 
-    /// True if the next backup should be a full one instead of an increment on `chain`. That is the case if a full
-    /// backup was requested or is due. The exception is a `chain` that is only an interrupted full backup: it is
-    /// resumed, so the result is false.
+    /// True if the next backup should be full instead of incremental on top of `chain`. That is the case if a full
+    /// backup was requested or is due. Returns false if `chain` is just an interrupted full backup, because that backup
+    /// is resumed instead.
     fn wants_full_after(&self, chain: &Chain) -> bool {
         let age = self.manifest.created_unix.saturating_sub(chain.links()[0].created_unix);
         let is_wanted = self.order.full || self.order.full_after_seconds.is_some_and(|most| most <= age);
         is_wanted && !chain.links().iter().all(BackupManifest::is_unfinished)
     }
 
-    /// Returns the chain of backups that ends with `id`, or the reason why that backup cannot be a parent.
+    /// Checks whether the backup `id` can be the base of an incremental backup. Returns the chain of that backup and
+    /// its ancestors, or the reason why it is unsuitable.
     fn examine(&self, id: &str) -> Result<Result<Chain, String>, BackupError> {
         let chain = match Chain::resolve(self.repository, id) {
             Ok(chain) => chain,

@@ -1,5 +1,5 @@
-//! Remote calls from the jobs of one node to other nodes. Calls use the existing node-to-node links, so an operator
-//! needs to reach only one node.
+//! RPCs that background jobs, such as cluster backups, send to other nodes. They use the existing node-to-node
+//! connections, so an operator needs to reach only one node.
 //!
 //! A node answers calls one at a time. Long-running work is started as a job, which the caller polls.
 
@@ -35,8 +35,8 @@ pub(crate) enum CallKind {
     /// Checks that the called node can write backups to the location in the request's field `to`. The response is an
     /// empty JSON object.
     CheckTarget = 5,
-    /// Merges the caller's `BackupRecord` (the times of the last backups) into the called node's own. The response
-    /// holds the merged record (`record`), whether that node is coordinating a backup (`is_busy`), and its clock
+    /// Exchanges the times of the last backups. The called node merges the caller's `BackupRecord` into its own. It
+    /// returns the merged record (`record`), whether it is coordinating a backup (`is_busy`), and its current time
     /// (`now`).
     BackupRecord = 6,
     /// Starts a job that removes expired backups. The request is a `PruneOrder`, and the response holds the job's ID in
@@ -110,7 +110,7 @@ pub(crate) fn ask(
     };
     let calls: Vec<_> = questions.into_iter().map(call).collect();
     let answer = |call: Option<flume::Receiver<_>>| {
-        // The node completes every call by its deadline, unless it is stopping.
+        // The local node enforces `CALL_WITHIN` itself. This longer timeout matters only if the node is shutting down.
         let outcome = call.and_then(|call| call.recv_timeout(CALL_WITHIN + Duration::from_secs(2)).ok());
         read(outcome.unwrap_or(Err(CallFailure::NoAnswer)).map_err(CallError::Unanswered)?)
     };

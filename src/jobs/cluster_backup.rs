@@ -1,8 +1,8 @@
 //! Backs up the whole cluster: every member makes its own backup, and these backups share a name.
 //!
-//! Keys move between nodes only when the topology epoch changes. The members' backups therefore hold all keys if they
-//! were all made in the same epoch. If the epoch changes during the job, each member whose backup is from an older
-//! epoch makes an additional incremental backup.
+//! Keys move between nodes only when the topology version (epoch) changes. The members' backups are therefore complete
+//! if they were all made in the same epoch. If the epoch changes during the job, members with a backup from an older
+//! epoch add an incremental backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::{BackupOrder, Ended, Job, JobState, NotBegun, backup, unix_millis};
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 
-/// A request to back up the whole cluster, after the checks that the coordinating node can make on its own.
+/// A request to back up the whole cluster. It has passed the coordinating node's local validation.
 pub(super) struct Plan {
     order: BackupOrder,
     common: String,
@@ -59,7 +59,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
             return conclude(plan, &view, &parts);
         }
         if due.is_empty() {
-            // A member's backup is from a newer topology epoch than this node knows. Wait for that epoch to arrive.
+            // A member made its backup under a newer topology version than this node has seen. Wait for this node to
+            // catch up.
             std::thread::sleep(JOB_LOOK_INTERVAL);
         }
         parts.extend(make(lifecycle, plan, due, job));
@@ -118,7 +119,7 @@ struct Running {
     node: NodeId,
     job: Value,
     heard_at: Instant,
-    /// The progress that the member's backup job last reported, and the time at which that progress last changed.
+    /// The last reported progress of the member's backup, and when it last changed.
     progress: (Value, Instant),
     shown: Arc<JobProgress>,
 }
@@ -142,7 +143,8 @@ impl Running {
         self.shown.keys.store(progress["keys"].as_u64().unwrap_or_default(), Ordering::Relaxed);
         self.shown.bytes.store(progress["bytes"].as_u64().unwrap_or_default(), Ordering::Relaxed);
         match job["state"].as_str() {
-            // A failing disk or a hanging mount must not hold up the backups of the other members.
+            // Give up on a stalled member, so that its failing disk or hanging mount does not hold up the other
+            // members' backups.
             Some("running") if BACKUP_STALL_MAX < self.progress.1.elapsed() => Some(Err(CallError::Refused(format!(
                 "the node's backup has made no progress for {BACKUP_STALL_MAX:?}"
             )))),
@@ -161,26 +163,26 @@ fn epoch_of(part: &Part) -> Option<u64> {
 fn is_well(part: &Part) -> bool {
     match part {
         Ok(result) => result["losses"].as_array().is_none_or(Vec::is_empty),
-        // The backup tolerates unreachable members, as the cluster does.
+        // An unreachable member is not an error by itself, because other replicas hold its keys too.
         Err(CallError::Unanswered(_)) => true,
         Err(CallError::Refused(_)) => false,
     }
 }
 
-/// Computes the final result of a cluster backup job, including which keys the members' backups cover.
+/// Computes the final result of a cluster backup job, including whether any keys may be missing from it.
 fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> Ended {
     let name = |node: &NodeId| view.ring.node(*node).map_or_else(|| node.to_string(), |node| node.name.clone());
     let made = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().ok()?)));
     let made: BTreeMap<String, &Value> = made.collect();
     let missing = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().err()?.to_string())));
     let missing: BTreeMap<String, String> = missing.collect();
-    // Compute the coverage in the same way as a restore.
+    // Determine which keys may be missing, using the same logic as a restore.
     let cover = cover_of(view, None);
     let manifest =
         |node: &String| BackupManifest { node: node.clone(), cover: Some(cover.clone()), ..plan.pattern.clone() };
     let coverage = judge(&made.keys().map(manifest).collect::<Vec<_>>());
-    // Count only loss-free backups whose result has the field `good`. Version 0.1.0 lacks that field, and its backups
-    // may omit keys.
+    // Count only member backups that report no data loss. Exclude those from rondo 0.1.0, which may omit keys; their
+    // results lack the field `good`.
     let intact = made.iter().filter(|(_, result)| result["good"].is_boolean() && result["losses"] == json!([]));
     let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
     let is_good = plan.order.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);

@@ -1,8 +1,8 @@
-//! Determines which keys a set of node backups holds, from the ring that each backup records.
+//! Determines whether a set of node backups contains all keys, using the hash ring recorded in each backup.
 //!
-//! The backups of a virtual node's replicas are known to hold all its keys only if all those backups record the same
-//! replica set. If the replica set changed, a key may have moved from node A to node B. It is then in neither backup if
-//! A was backed up after the move, and B before it.
+//! A virtual node is known to be covered only if its replicas' backups all record the same replica set. If the replica
+//! set changed, a key may have moved from node A to node B. It is then in neither backup if A was backed up after the
+//! move, and B before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -20,7 +20,7 @@ use serde::Serialize;
 pub(crate) struct Coverage {
     /// The IDs of backups whose completeness cannot be checked, because an older version of rondo made them.
     pub(crate) unknown: Vec<String>,
-    /// The names of the replica nodes for which the set contains no usable backup.
+    /// The names of the replicas that have no usable backup among the backups being checked.
     pub(crate) absent: BTreeSet<String>,
     /// The keyspaces in which keys may be missing from the backups.
     pub(crate) gaps: Vec<Gap>,
@@ -35,8 +35,8 @@ pub(crate) struct Gap {
     pub(crate) of: usize,
 }
 
-/// Builds the part of a backup's manifest that records the current topology. It is later used to determine which keys
-/// the backup holds. `common` is the name of the cluster backup that the backup belongs to, if any.
+/// Builds the topology section of a backup's manifest. That section is later used to determine which keys the backup
+/// holds. If the backup is part of a cluster backup, `common` is the cluster backup's name.
 pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCoverage {
     let member = |node: &RingNode| CoverMember {
         name: node.name.clone(),
@@ -107,7 +107,7 @@ impl<'a> Source<'a> {
         list.filter(|node| !self.written_off.contains(node)).copied().collect()
     }
 
-    /// True if the backup records a wound (a token range with lost data) that overlaps `vnode`.
+    /// True if the backup's manifest records lost data in a token range that overlaps `vnode`.
     fn is_wounded(&self, vnode: VNode) -> bool {
         let shift = 128 - u32::from(self.manifest.vnode_bits);
         let vnode = u128::from(vnode.0);
@@ -118,16 +118,16 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Determines which keys may be missing from a set of backups, by comparing them with the newest hash ring recorded in
-/// their manifests. For a chain of incremental backups, pass only the newest manifest.
+/// Determines which keys may be missing from a set of backups. The newest hash ring in their manifests defines which
+/// replicas are expected. For a chain of incremental backups, pass only the newest manifest.
 pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>) -> Coverage {
     let mut coverage = Coverage::default();
     let (mut sources, mut unknown) = (Vec::new(), BTreeSet::new());
     for manifest in manifests {
         match Source::new(manifest, &sources) {
             Some(source) => {
-                // Backups of version 0.1.0 omit keys that the node received by bulk transfer. Their rings can reveal
-                // gaps, but cannot prove completeness.
+                // Backups from rondo 0.1.0 omit keys that the node received by bulk transfer. Such a backup can still
+                // be checked for gaps in the ring, but it cannot be proven complete.
                 coverage.unknown.extend((!source.cover.has_filled_keys).then(|| manifest.id.clone()));
                 sources.push(source);
             }
@@ -143,7 +143,8 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
         by_node.entry(NodeId::of_name(&source.manifest.node)).or_default().push(source);
     }
     let mut absent = BTreeSet::new();
-    // Keyspaces with the same replication parameters have the same gaps.
+    // Cache the number of uncovered virtual nodes. It is the same for all keyspaces with the same replication
+    // parameters.
     let mut known: BTreeMap<(u8, u8, Vec<Option<u8>>), usize> = BTreeMap::new();
     for keyspace in &latest.cover.keyspaces {
         let is_in = |source: &Source<'_>| source.manifest.keyspace.as_ref().is_none_or(|only| *only == keyspace.name);
@@ -168,7 +169,8 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
                 };
                 let missing: Vec<&NodeId> = replicas.iter().filter(is_absent).collect();
                 absent.extend(missing.iter().map(|node| **node));
-                // If fewer than W replicas are missing, another replica has every acknowledged write.
+                // An acknowledged write is on at least W replicas. It can be missing only if W or more replicas have no
+                // backup.
                 usize::from(keyspace.write) <= missing.len()
             };
             vnodes.filter(is_missing).count()

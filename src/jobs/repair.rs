@@ -77,7 +77,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> End
         match ask(None) {
             Some(views) => now = views,
             None if lifecycle.with_node(|_| ()).is_none() => return Ended::failed("the node is stopping"),
-            // A shard is too busy to answer; poll again in the next iteration.
+            // A shard is too busy to report its repair progress. Poll again in the next iteration.
             None => {}
         }
         let of_shards = before.iter().zip(&first).zip(&now);

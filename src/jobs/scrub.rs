@@ -41,8 +41,8 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     Ok(Plan { rest_times: rest_times(share), shards, data, keyring })
 }
 
-/// Runs a scrub, which verifies the checksums of the node's data. It starts with a checkpoint, which moves almost all
-/// recent writes from the write-ahead log into the shards' stores.
+/// Runs a scrub, which verifies the checksums of the node's data. It first takes a checkpoint, so that almost all
+/// recent writes move from the write-ahead log into the data files.
 pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let mut found = Scrubbed::default();
     check_identity(&plan, &mut found);
@@ -55,8 +55,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         found.add(check_shard_files(&directory, &plan.keyring));
         let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
         if of_log.damaged > 0 {
-            // The records of a damaged log segment are still in memory: a checkpoint writes them to the store, and
-            // deletes the segment.
+            // Repair the damaged write-ahead log segment with a checkpoint. Its records are still in memory, so the
+            // checkpoint writes them to the data files and deletes the segment.
             after_checkpoint(lifecycle, job);
         }
         found.add(of_log);
@@ -65,8 +65,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let ended = of_shards.len();
     of_shards.into_iter().for_each(|of_shard| found.add(of_shard));
     if !job.is_cancelled() {
-        // Start a full comparison with the other replicas in the background, because cursor-based repair checks only
-        // recently written objects.
+        // Start a full anti-entropy repair in the background. The regular incremental repair checks only recently
+        // written objects.
         lifecycle.with_node(|node| node.repair(Some(RepairCommand::Compare { copies: None, source: None })));
     }
     conclude(&plan, job, found, ended)

@@ -36,8 +36,8 @@ impl Totals {
                     self.scrub_ended_at.store(now, Ordering::Relaxed);
                 }
             }
-            // Nothing to count here: the shards count repair comparisons themselves, and each member counts its own
-            // part of a cluster backup.
+            // Nothing to count for these jobs. Repairs are counted by the shards, and a cluster backup is counted by
+            // each member as its own backup.
             JobKind::Repair | JobKind::ClusterBackup | JobKind::Prune => {}
             JobKind::Backup if is_whole => {
                 add(&self.backup_bytes, "bytes");

@@ -70,7 +70,7 @@ impl LogLevels {
 /// Parses a log level, or a list of levels by area (module), such as `info,rondo_storage=debug`.
 pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
     let targets: Targets = levels.parse().map_err(|_| format!("{levels:?} is not a valid list of log levels"))?;
-    // A misspelt level parses as an area, so this check catches it too.
+    // Reject unknown module names. This also catches a misspelt log level, because that is parsed as a module name.
     let is_area = |name: &str| name.split("::").next().is_some_and(|first| AREAS.contains(&first));
     match targets.iter().find(|(area, _)| !is_area(area)) {
         Some((name, _)) => Err(format!("{name:?} is neither a log level nor a log area")),

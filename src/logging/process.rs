@@ -25,8 +25,8 @@ static STDOUT: OnceLock<LineWriter> = OnceLock::new();
 pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     let missing =
         move |lines| line(format, "WARN", &format!("{lines} log lines were dropped: the log output was too slow"));
-    // Write to duplicates of the descriptors, bypassing the standard library's stream locks, whose holder may be
-    // blocked.
+    // Write to duplicated file descriptors. This bypasses the standard library's locks on stdout and stderr, which a
+    // blocked thread may be holding.
     let open = |output: BorrowedFd<'_>| output.try_clone_to_owned().map(File::from);
     let _ = STDERR.set(LineWriter::start(open(io::stderr().as_fd())?, missing)?);
     let _ = STDOUT.set(LineWriter::start(open(io::stdout().as_fd())?, |_| String::new())?);

@@ -1,8 +1,8 @@
-//! A thread that writes log lines from a queue, so that no other thread waits for a slow reader of the output.
+//! A thread that writes log lines from a queue, so that no other thread blocks when the output is slow.
 //!
-//! The reader may stall for any time: a hanging log driver, a paused pipe, a terminal after Ctrl-S. The queue then
-//! fills, and further lines are dropped and counted. When the reader resumes, the thread writes a notice of how many
-//! lines are missing.
+//! The program that reads the output can stall indefinitely: a hanging log driver, a paused pipe, or a terminal after
+//! Ctrl-S. The queue then fills, and further lines are dropped and counted. When output resumes, the thread writes a
+//! notice of how many lines are missing.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -32,8 +32,8 @@ struct Counts {
 
 #[derive(Debug)]
 enum Entry {
-    /// One or more complete log lines. `dropped_before` is the total number of lines that had been dropped when this
-    /// entry was queued.
+    /// One or more complete log lines. `dropped_before` is the cumulative count of dropped lines at the time this entry
+    /// was queued.
     Line { text: Vec<u8>, dropped_before: u64 },
     /// A flush marker. The writer thread drops the sender once everything queued before it is written.
     Flush(Sender<()>),
@@ -68,7 +68,8 @@ impl LineWriter {
         let until = Instant::now() + limit;
         let (done, written) = flume::bounded::<()>(0);
         if self.entries.send_deadline(Entry::Flush(done), until).is_ok() {
-            // Nothing is sent: the channel disconnects when the writer drops the marker.
+            // Wait for the channel to disconnect. The writer thread signals the end of the flush by dropping the
+            // sender, not by sending a message.
             let _ = written.recv_deadline(until);
         }
     }

@@ -40,12 +40,13 @@ type ReadShard = fn(&ShardStatus) -> u64;
 /// Specifies how the samples of a metric family are read.
 pub(super) enum Read {
     Shard(ReadShard),
-    /// A metric with one extra label, which has a sample for each shard and label value. The first field is the label's
-    /// name. The second lists each label value with the function that reads its sample.
+    /// A per-shard metric with one additional label. The first field is the label's name. The second lists the label's
+    /// values, each with the function that reads its sample from a shard.
     Words(&'static str, &'static [(&'static str, ReadShard)]),
     /// One sample for the whole node.
     Node(fn(&Scrape<'_>) -> f64),
-    /// A metric with any number of samples. The fields are the label names, and the function that writes the samples.
+    /// A metric with arbitrary labels and any number of samples. The first field lists the label names. The second is
+    /// the function that writes the samples.
     Each(&'static [&'static str], fn(&Scrape<'_>, &mut Samples<'_>)),
 }
 
@@ -58,7 +59,7 @@ pub(crate) enum Format {
     OpenMetrics,
 }
 
-/// Writes the samples of one family.
+/// A writer for the samples of one Prometheus metric family.
 pub(super) struct Samples<'a> {
     text: &'a mut String,
     name: &'static str,
@@ -118,8 +119,8 @@ impl Samples<'_> {
         for (end, count) in histogram.cumulative() {
             put(self.text, format_args!("{name}_bucket{{{labels},le=\""));
             match end {
-                // Format the bucket bound with a decimal point, as OpenMetrics requires. Both exposition formats do so,
-                // to yield the same series.
+                // Format the bucket bound with a decimal point, as OpenMetrics requires. Do the same in the Prometheus
+                // text format, so that both formats yield identical series.
                 Some(end) => put(self.text, format_args!("{:?}", end.as_secs_f64())),
                 None => self.text.push_str("+Inf"),
             }
@@ -129,7 +130,7 @@ impl Samples<'_> {
         put(self.text, format_args!("{name}_count{{{labels}}} {}\n", histogram.count()));
     }
 
-    /// Formats the labels as `name="value"` pairs, without the braces.
+    /// Formats the labels as comma-separated `name="value"` pairs. The caller adds the surrounding braces.
     fn braced(&self, values: &[&dyn Display]) -> String {
         assert_eq!(self.labels.len(), values.len(), "{}: a value for each label", self.name);
         let mut text = String::new();

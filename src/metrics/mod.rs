@@ -21,7 +21,7 @@ use process::Process;
 pub(crate) use process::{ShardThread, shard_threads};
 pub(crate) use readings::refusal_word;
 
-/// The data from which one scrape is rendered.
+/// The input data for one Prometheus scrape.
 pub(crate) struct Scrape<'a> {
     status: NodeStatus,
     process: Process,

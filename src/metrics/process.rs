@@ -68,7 +68,8 @@ pub(crate) fn shard_threads() -> Vec<ShardThread> {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let mut found: Vec<ShardThread> = Vec::new();
     for thread in threads.filter_map(|thread| shard_thread(&thread.path())) {
-        // Skip duplicates: a new thread briefly has the name of its parent, and the parent is listed first.
+        // Keep only the first thread with each name. A new thread briefly inherits its parent's name, and the parent is
+        // listed first.
         if !found.iter().any(|known| (known.shard, known.work) == (thread.shard, thread.work)) {
             found.push(thread);
         }

@@ -1,4 +1,4 @@
-//! Reads the metric samples for keyspaces, peers and refusals, and defines their label values.
+//! Computes the metric samples for keyspaces, peers and refused requests, and defines their label values.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -43,7 +43,8 @@ pub(super) fn latency_by_shard(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
 }
 
 pub(super) fn latency_by_keyspace(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
-    // All shards list the keyspaces in the same order, but one may learn of a new keyspace before the others.
+    // All shards list the keyspaces in the same order, so they can be matched by index. Iterate over the longest list,
+    // because some shards may not know a new keyspace yet.
     let of_shards = || scrape.status.shards.iter().map(|shard| shard.report.answers.keyspaces());
     for (place, KeyspaceAnswers { name, .. }) in
         of_shards().max_by_key(|known| known.len()).into_iter().flatten().enumerate()

@@ -16,7 +16,7 @@ use crate::admin::{Refusal, refusal};
 use crate::cli::text::{set_bytes, unix_millis_of};
 use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
 
-/// One page of keys, and the cursor of the next one.
+/// Returns one page of keys as JSON, with the cursor of the next page.
 pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<Value, Refusal> {
     let wanted = KeysWanted::new().prefix(&query.prefix).cursor(query.cursor).count(PAGE_KEYS);
     let page = client.keys(&wanted, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)?;
@@ -28,8 +28,9 @@ pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Re
     client.get(&query.key, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)
 }
 
-/// Formats a key's values as JSON: the first bytes of each value, with its size and expiry time. The expiry times are
-/// taken from the replicas' stored objects (`holdings`), because the get result `found` has only the earliest one.
+/// Formats a key's values as JSON: the first bytes of each value, with its size and expiry time. `found` is the result
+/// of an ordinary read, which has only the earliest expiry time. The individual times come from the replicas' responses
+/// in `holdings`.
 pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Value {
     let objects = holdings.iter().filter_map(|holding| match &holding.answer {
         Some(FetchAnswer::Object(object)) => Some(object),
@@ -46,8 +47,8 @@ pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Valu
     set_bytes(json!({ "values": found.values.iter().map(value_json).collect::<Vec<_>>() }), "key", key)
 }
 
-/// Returns a hash that identifies a value. The admin port's responses may contain only the first bytes of each value.
-/// They include this hash, so that a client that has the whole value can find it in the response.
+/// Returns a hash that identifies a value. The admin port may truncate the values in a response, so it includes this
+/// hash. A client that has the full value can use it to find the matching entry.
 pub(crate) fn value_digest(value: &[u8]) -> String {
     format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
 }

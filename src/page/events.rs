@@ -26,7 +26,7 @@ pub(super) struct Event {
     is_trouble: bool,
 }
 
-/// The state text shown for a healthy node.
+/// The status text that the admin web page shows for a healthy node.
 pub(super) const ANSWERS: &str = "answers";
 
 impl Events {
@@ -41,7 +41,7 @@ impl Events {
     }
 
     fn learn(&mut self, unix_ms: u64, facts: BTreeMap<String, String>) {
-        // The initial states are not events.
+        // Skip the first sample, because there is no earlier state to compare it with.
         if !self.facts.is_empty() {
             for (about, state) in facts.iter().filter(|(about, state)| self.facts.get(*about) != Some(*state)) {
                 let is_trouble = !matches!(state.as_str(), ANSWERS | "catches up" | "running" | "done" | "cancelled");

@@ -43,7 +43,7 @@ pub(super) struct CoreLoad {
     pub(super) requests_per_second: f64,
 }
 
-/// The counters of a node since its start.
+/// A node's cumulative request counters since it started.
 #[derive(Debug, Default)]
 struct Counted {
     reads: u64,
@@ -51,7 +51,7 @@ struct Counted {
     failed: u64,
     read_latency: Histogram,
     write_latency: Histogram,
-    /// For each shard, the total number of requests and the total CPU time.
+    /// For each shard, the cumulative request count and the CPU time of its executor thread.
     shards: Vec<(u64, Duration)>,
 }
 
@@ -82,7 +82,7 @@ impl Counted {
         all
     }
 
-    /// Adds the counters of a shard, and returns its number of requests.
+    /// Adds one shard's counters to these totals. Returns that shard's number of reads and writes.
     fn add(&mut self, shard: &ShardStatus) -> u64 {
         let before = self.reads + self.writes;
         for keyspace in shard.report.answers.keyspaces() {
@@ -98,8 +98,8 @@ impl Counted {
                         self.writes += answered;
                         self.write_latency.add(latency);
                     }
-                    // Skip batches: their operations are already counted individually, and a batch's latency spans all
-                    // of them.
+                    // Skip batch requests. Their operations are already counted individually, and the latency of a
+                    // whole batch is not that of one operation.
                     RequestKind::Batch => {}
                 }
                 self.failed += requests[AnswerOutcome::Refused as usize] + requests[AnswerOutcome::Unknown as usize];

@@ -2,7 +2,8 @@
 //! currently hold.
 //!
 //! Keys are arbitrary bytes: they are percent-encoded in the query, and base64-encoded in the response if they are not
-//! UTF-8. The response contains no values. Among replicas that agree, at most one sends the full object to this node.
+//! UTF-8. The response contains no values. If several replicas hold the same object, at most one of them transfers it
+//! to this node in full.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +41,8 @@ pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<V
 fn answer_json(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[Holding]) -> Value {
     let vnode = view.ring.vnode(key.token());
     let shard = u16::try_from(shards).ok().and_then(core::num::NonZeroU16::new).map(|shards| shard_of(vnode, shards).0);
-    // "No such key" also counts as an answer when the replicas are compared.
+    // Collect the replicas' digests to see whether they agree. A replica that does not have the key takes part with
+    // `None`.
     let told = holdings.iter().filter_map(|holding| match holding.answer.as_ref()? {
         FetchAnswer::Nothing => Some(None),
         FetchAnswer::Object(object) => Some(Some(object.digest())),
@@ -67,7 +69,7 @@ fn holding_json(view: &ClusterView, holding: &Holding) -> Value {
         Some(FetchAnswer::Object(object)) => {
             (if object.is_deleted() { "deleted" } else { "holds" }, Some(object.digest()), Some(object))
         }
-        // The deadline passed before the replica sent the object.
+        // The replica sent only a digest; the full object did not arrive before the deadline.
         Some(FetchAnswer::Digest(digest)) => ("holds", Some(*digest), None),
         Some(FetchAnswer::Refused(refusal)) => (refusal_word(*refusal), None, None),
     };

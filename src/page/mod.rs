@@ -59,7 +59,7 @@ pub(crate) fn page() -> impl IntoResponse {
     (headers, PAGE.replace("{nonce}", &nonce))
 }
 
-/// The history and the events of the node's last few minutes.
+/// The node's load samples and events from the last few minutes, for the admin web page.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     history: History,

@@ -52,7 +52,7 @@ impl Memory {
         });
         let peer_json = |peer: &PeerStatus| {
             let is_out_of_reach = peer.shards_linked < status.shards.len();
-            // The last figures of an unreachable node are stale.
+            // Omit the statistics of an unreachable peer, because they are stale.
             let said = peer.said.filter(|_| !is_out_of_reach);
             json!({
                 "name": peer.name,

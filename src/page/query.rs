@@ -1,4 +1,4 @@
-//! The query string of the routes that read keys.
+//! Parses the query string for the admin endpoints that read keys.
 
 use axum::http::{StatusCode, Uri};
 use rondo_protocol::key_list::KeyCursor;

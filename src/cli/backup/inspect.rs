@@ -68,7 +68,8 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
         object
     };
     let mut common = CommonBackup::among(&backups);
-    // If a backup was named, report only that cluster backup. Others may be listed only partially, as parents of it.
+    // If the user asked to verify one cluster backup, report no others. An earlier one may appear here incomplete,
+    // because only the parents of the requested backups were loaded.
     common.retain(|common| id.is_none() || wanted.as_ref().is_some_and(|wanted| wanted.name == common.name));
     let object = json!({
         "sound": is_sound, "backups": verified.iter().map(json).collect::<Vec<_>>(), "unverified": retired,
@@ -107,8 +108,8 @@ fn is_undecipherable(listed: &Listed) -> bool {
     matches!(listed.manifest, Err(BackupError::Directory(DirectoryError::Encrypted { .. })))
 }
 
-/// Returns the IDs of the backups that cannot be decrypted and are older than a readable backup. These are assumed to
-/// predate a rotation of the cluster's encryption key, so they do not count as errors.
+/// Returns the IDs of the backups that were presumably encrypted with a retired key. These cannot be decrypted, and are
+/// older than some readable backup. They do not count as errors.
 fn under_former_keys(backups: &[Listed]) -> BTreeSet<&str> {
     let older = backups.iter().rev().skip_while(|listed| listed.manifest.is_err());
     older.filter(|listed| is_undecipherable(listed)).map(|listed| &*listed.id).collect()

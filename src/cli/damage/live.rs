@@ -1,5 +1,5 @@
-//! `rondo damage` for a running node. It shows the replicas from which the node is waiting to repair its lost data. It
-//! can also tell the node to stop waiting and accept the loss.
+//! `rondo damage` for a running node. Shows which replicas the node is waiting for in order to repair its lost data.
+//! The command can also tell the node to stop waiting and accept the loss.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -121,7 +121,7 @@ impl Destination {
     }
 
     pub(super) fn finish(&mut self) -> Result<(), Failure> {
-        // An empty gzip file still needs a header.
+        // Write once even if there were no records, because an empty gzip file still needs a header.
         self.write(&[])?;
         self.sync()?;
         if let Place::File { path, is_renamed: true, file: Some(_) } = &self.place {
@@ -131,9 +131,9 @@ impl Destination {
     }
 }
 
-/// Appends `lines` to the file. If the file name ends with `.gz`, each call writes a complete gzip stream; gzip allows
-/// several in one file. A resumed export can therefore truncate the file to its length after any call, and the file
-/// stays valid.
+/// Appends `lines` to the file. If the file name ends with `.gz`, each call writes a complete gzip stream, and
+/// concatenated streams are valid gzip. A resumed export can therefore safely truncate the file at the end of any
+/// append.
 fn append(path: &Path, file: &mut File, lines: &[u8]) -> io::Result<()> {
     if path.extension().is_none_or(|extension| extension != "gz") {
         return file.write_all(lines);

@@ -21,8 +21,8 @@ const FIRST_CHUNK_KEYS: usize = 16;
 
 pub(super) enum Part {
     Records(Vec<Record>),
-    /// Marks the end of a page of the key listing. The records of all keys before this cursor have been passed to the
-    /// writer.
+    /// Marks the end of one page of listed keys. All records before this cursor have been sent to the thread that
+    /// writes the export.
     PageEnd(KeyCursor),
     End,
 }
@@ -53,7 +53,7 @@ impl Pages {
         let (sender, parts) = flume::bounded(2);
         std::thread::Builder::new().name("cluster".to_owned()).spawn(move || {
             let end = self.read(cursor, &sender).map(|()| Part::End);
-            // Fails only if the export has stopped.
+            // Ignore a send error: it means that the export has stopped.
             let _ = sender.send(end);
         })?;
         Ok(parts)
@@ -87,8 +87,8 @@ impl Pages {
         }
     }
 
-    /// Fetches the next chunk of keys from `left`, and returns their records and the last error, if any. Keys that
-    /// could not be fetched stay in `left`.
+    /// Fetches the values for the next chunk of keys in the queue `left`. Returns the fetched records, and the last
+    /// error if there was one. Keys that could not be fetched are put back in the queue.
     fn get_chunk(&mut self, left: &mut VecDeque<Bytes>) -> Result<(Vec<Record>, Option<Error>), Failure> {
         let keys: Vec<Bytes> = left.drain(..self.chunk_keys.min(left.len())).collect();
         let answers = self.client.batch(keys.iter().cloned().map(Operation::get).collect(), &self.options);
@@ -123,11 +123,11 @@ impl Pages {
         Ok(Record { key, values })
     }
 
-    /// Sets the expiry time of each of a key's concurrent values (siblings). The times come from the admin port,
-    /// because an ordinary get returns only the earliest expiry time of all siblings.
+    /// Looks up the expiry time of each of a key's concurrent values (siblings), and stores it in `values`. This uses
+    /// the admin port, because an ordinary read returns only the earliest expiry time of all siblings.
     ///
-    /// A sibling that has expired or been replaced since the get is missing from the admin port's response. That
-    /// sibling keeps the expiry time that the get returned.
+    /// A sibling may have expired or been replaced since it was read. The admin port then does not list it, and it
+    /// keeps the expiry time from that read.
     fn set_expiry_times(&self, key: &[u8], values: &mut [ExpiringValue]) -> Result<(), Failure> {
         let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         let admin = admin_port::find(None, &self.addresses)?;

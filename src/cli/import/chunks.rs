@@ -27,7 +27,8 @@ pub(super) enum Origin {
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Reject {
     pub(super) reason: String,
-    /// The rejected row as it was read, or the record formatted as an export line. Empty if the item could not be read.
+    /// The text of the rejected item: the raw input row, or the parsed record in the format of `rondo export`. Empty if
+    /// the item could not be read.
     pub(super) row: Vec<u8>,
 }
 
@@ -55,8 +56,8 @@ pub(super) struct Sink {
     bytes: usize,
     count: u64,
     digest: Xxh3,
-    /// The cursor from which the import's source can resume reading. `None` if the source cannot seek; progress is then
-    /// measured by the number of items read.
+    /// The cursor at which reading the input can resume. `None` if the input is not seekable; the number of items read
+    /// then serves as the position.
     cursor: Option<u64>,
     chunks: Sender<Chunk>,
 }
@@ -99,8 +100,8 @@ impl Sink {
         if is_full { self.flush() } else { Ok(()) }
     }
 
-    /// Records the point from which an interrupted import can resume. Reading the source from `cursor` must yield all
-    /// items that this sink has not received yet.
+    /// Sets the cursor at which an interrupted import resumes. Reading the input from `cursor` must yield every item
+    /// that has not been passed to this sink yet.
     pub(super) fn set_cursor(&mut self, cursor: u64) {
         self.cursor = Some(cursor);
     }

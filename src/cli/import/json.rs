@@ -109,8 +109,8 @@ fn names_of(fields: &BTreeMap<String, &RawValue>) -> String {
     format!("{:?}", fields.keys().collect::<Vec<_>>()).chars().take(400).collect()
 }
 
-/// A reader for a JSON array that counts lines and limits the size of each array element. The counts are exact only
-/// because the JSON parser reads one byte at a time.
+/// A reader that wraps a JSON array input, to count lines and to limit the size of each element. It relies on the JSON
+/// parser reading one byte at a time; read-ahead would make the counts inexact.
 struct Counted<'a> {
     text: BufReader<Text>,
     line: &'a Cell<u64>,

@@ -117,8 +117,8 @@ struct Import {
     seen: HashSet<u64>,
     /// The progress file. `None` in a dry run, or if the file cannot be written.
     progress: Option<ProgressFile>,
-    /// For a resumed import, the input position up to which items are skipped because they are already stored. It
-    /// becomes `None` once that position is reached.
+    /// The input position that the interrupted import had reached. A resumed import skips the items before it, because
+    /// they are already stored. `None` once the skipping is done.
     skip_to: Option<Position>,
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
         Ok(())
     });
     bar.finish_and_clear();
-    // After a failure the reader may be blocked on a pipe, so it is not joined.
+    // Join the reader thread only on success. After a failure it may be blocked reading from a pipe.
     let panicked = |_| Err(Failure::new(Exit::Failed, "the thread that reads the input panicked"));
     let notes = stored.and_then(|()| reader.join().unwrap_or_else(panicked));
     let notes = notes.and_then(|notes| if import.skip_to.is_some() { Err(changed_input()) } else { Ok(notes) });
@@ -164,7 +164,7 @@ impl Source {
             Source::Redis(server) => redis_source::read(*server, start.unwrap_or_default().cursor, &mut sink),
             Source::File(input) => {
                 let notes = input.read(flags, &mut sink);
-                // Flush even after an error, so that the import stores everything before the line that the error names.
+                // Flush even if reading failed, so that all rows before the failing line are stored.
                 sink.flush().and(notes)
             }
         }

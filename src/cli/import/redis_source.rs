@@ -40,8 +40,8 @@ pub(super) fn read(mut server: RedisServer, start: u64, sink: &mut Sink) -> Resu
     }
 }
 
-/// Inspects the Redis server before an import. Returns warnings about keys that the import will miss, and a flag that
-/// is true if the server supports TTLs on hash fields.
+/// Inspects the Redis server before an import. Returns warnings about keys that the import will miss, and whether the
+/// server supports TTLs on hash fields.
 fn survey(server: &mut RedisServer) -> (Vec<String>, bool) {
     // Hosted servers and restricted users may refuse these commands.
     let (info,): (String,) = server.query(pipe().cmd("INFO")).unwrap_or_default();
@@ -71,7 +71,8 @@ fn read_keys(server: &mut RedisServer, keys: Vec<Bytes>, has_field_ttls: bool, s
         let size = match replies {
             [Value::SimpleString(kind), Value::Int(bytes), _] if kind == "string" => Ok((false, *bytes as usize)),
             [Value::SimpleString(kind), _, Value::Int(_)] if kind == "hash" => Ok((true, hash_bytes(server, &key)?)),
-            // The key has expired or been deleted since the scan. Pass it to `fetch`, so that it counts as expired.
+            // The key has expired or been deleted since the `SCAN`. Treat it as an empty string here; `fetch` then
+            // counts it as expired.
             [Value::SimpleString(kind), ..] if kind == "none" => Ok((false, 0)),
             [Value::SimpleString(kind), ..] if kind != "string" && kind != "hash" => {
                 Err(format!("the Redis key holds a {kind}; rondo stores only strings and hashes"))

@@ -27,14 +27,14 @@ struct Layout {
     is_padded: bool,
 }
 
-/// A reader that keeps the raw bytes of the current row, in order to count lines, report rejected rows and validate
-/// quotes.
+/// A reader that keeps a copy of the current CSV row's raw bytes. The copy is used to count lines, to report rejected
+/// rows and to validate quoting.
 struct Recorder {
     text: Text,
     kept: Vec<u8>,
-    /// The byte offset in the input at which the buffer `kept` starts.
+    /// The byte offset in the input that corresponds to `kept[0]`, the first buffered byte.
     offset: u64,
-    /// The index in the buffer `kept` at which the current CSV row starts.
+    /// The index of the current CSV row's first byte in the buffer `kept`.
     row_start: usize,
     line: u64,
     is_after_return: bool,
@@ -81,9 +81,9 @@ fn builder(delimiter: u8, flags: &FileFlags) -> ReaderBuilder {
 impl Layout {
     /// Finds the header row and the delimiter in `head`, the beginning of the input.
     ///
-    /// The earliest row that can be the header is chosen. Rows with fewer than two non-empty cells are tried last, so
-    /// that a title line is not taken for the header. If several delimiters work for the row, the one that gives the
-    /// most columns is chosen.
+    /// Chooses the first row that qualifies as a header. Rows with fewer than two non-empty cells are tried last, so
+    /// that a title line is not mistaken for the header. If the row qualifies with several delimiters, chooses the one
+    /// that gives the most columns.
     fn find(head: &[u8], flags: &FileFlags) -> Result<Layout, Failure> {
         let delimiters = flags.delimiter.as_ref().map_or(&DELIMITERS[..], core::slice::from_ref);
         let mut rows = Vec::new();
@@ -93,7 +93,7 @@ impl Layout {
             rows.extend(records.enumerate().map(|(index, cells)| (*delimiter, index, cells)));
         }
         let width = |cells: &ByteRecord| cells.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
-        // A stable sort: among rows of equal width, the first stays first.
+        // Sort the header candidates, best first. The sort is stable, so ties keep their original order.
         rows.sort_by_key(|(_, index, cells)| (width(cells) < 2, *index, core::cmp::Reverse(width(cells))));
         let layout = rows.iter().find_map(|(delimiter, index, cells)| Layout::of(*delimiter, *index, cells, flags));
         let layout = layout.ok_or_else(|| no_header(rows.first().map(|(.., cells)| cells), flags))?;
@@ -124,7 +124,8 @@ impl Layout {
         let (key, value) = match (&flags.key, &flags.value) {
             (Some(key), Some(value)) => (column(key)?, Some(column(value)?)),
             (Some(key), None) => (column(key)?, None),
-            // Without `--key`, accept at most two columns, because any others would be silently dropped.
+            // Without `--key`, only a key column and a value column are imported. Reject a header with more than two
+            // columns, because the extra ones would be silently dropped.
             (None, _) if 2 < names.iter().filter(|name| !name.is_empty()).count() => return None,
             (None, _) if flags.no_header => (column("1")?, Some(column("2")?)),
             (None, _) => (column("key")?, Some(column("value")?)),

@@ -1,7 +1,7 @@
 //! Restores a node's data directory from its backup.
 //!
-//! Every version ID that a node creates contains the incarnation number of its data directory. The restored directory
-//! gets a new incarnation number, so that the node's future writes do not reuse earlier version IDs.
+//! A node tags each write with a unique version ID, which includes the incarnation number of its data directory. The
+//! restored directory gets a new incarnation number, so that future writes cannot reuse earlier IDs.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -47,9 +47,9 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
     }
 }
 
-/// Builds a data directory from a backup. The directory is first built with the backup's shard count, and then
-/// converted to the requested count. Returns the directory's incarnation number, which keeps its version IDs unique,
-/// and the data that could not be restored.
+/// Builds a data directory from a backup. It is built with the backup's shard count, and then resharded if another
+/// count was requested. Returns the directory's new incarnation number, and a description of the data that could not be
+/// restored. The incarnation number keeps the IDs of future writes unique.
 fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyring) -> Result<(u32, Losses), Failure> {
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
@@ -69,9 +69,9 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyrin
     Ok((incarnation, losses))
 }
 
-/// Creates the data directory for a restored node, with a new incarnation number so that the node does not reuse
-/// version IDs. The number is the current Unix time in seconds, or the backup's incarnation number plus one if that is
-/// greater.
+/// Creates the data directory for a restored node. The directory gets a new incarnation number, which keeps the IDs of
+/// future writes unique. That number is the current Unix time in seconds, but at least the backup's incarnation number
+/// plus one.
 fn open_directory(
     manifest: &BackupManifest,
     engine: Engine,

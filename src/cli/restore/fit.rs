@@ -27,8 +27,8 @@ struct Misfits {
     homeless: u64,
     /// The number of backed-up values whose TTL exceeds the maximum TTL of the destination keyspace.
     too_long: u64,
-    /// The number of backed-up keys that have several versions, although the destination keyspace keeps only one per
-    /// key.
+    /// The number of backed-up keys with several concurrent values (siblings), if the destination keyspace keeps only
+    /// one value per key.
     versions: u64,
 }
 
@@ -66,7 +66,7 @@ pub(super) fn check(
         bar.set_position(merged.read);
     }
     bar.finish_and_clear();
-    // A keyspace that no backup describes was dropped before the backups were made.
+    // Ignore keyspaces that no backup manifest lists: they were dropped before the backups were made.
     let described =
         found.iter().filter_map(|(name, misfits)| Some((rules.get(&name[..])?, keyspaces.get(name), misfits)));
     let lines: Vec<String> =
@@ -103,8 +103,8 @@ impl Misfits {
         self.versions += u64::from(restored.values.len() > 1 && keeps_one(keyspace));
     }
 
-    /// Returns one message for each reason why backed-up keys cannot be stored unchanged in the keyspace. Each message
-    /// includes the remedy.
+    /// Returns messages that explain why the keyspace cannot store the backed-up keys unchanged. There is one message
+    /// per reason, and each includes the remedy.
     fn lines(&self, rule: &KeyspaceRule, keyspace: Option<&Keyspace>, chains: &[Chain]) -> Vec<String> {
         let (Misfits { homeless, too_long, versions }, KeyspaceRule { name, policy }) = (self, rule);
         let mut lines = Vec::new();
@@ -154,7 +154,8 @@ fn keeps_one(keyspace: &Keyspace) -> bool {
     keyspace.policy != ConflictPolicy::Siblings
 }
 
-/// The remaining TTL of a value. [`Duration::MAX`] means no expiry, as in requests.
+/// Returns the remaining TTL of a value. Returns [`Duration::MAX`] if it never expires, which is how client requests
+/// express that too.
 pub(super) fn left(expiry: Option<Hlc>, now: Hlc) -> Duration {
     expiry.map_or(Duration::MAX, |expiry| Duration::from_millis(expiry.millis().saturating_sub(now.millis())))
 }

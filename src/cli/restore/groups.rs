@@ -7,10 +7,10 @@ use super::tally::Tally;
 use crate::cli::Failure;
 use crate::limits::{RESTORE_GROUP_BYTES, RESTORE_GROUP_KEYS};
 
-/// Reads the backed-up keys that are still to be restored, and hands them out in groups.
+/// Reads the keys from the backups, and hands them to the restore workers in batches.
 pub(super) struct Groups {
     merged: Merged,
-    /// A key that was read ahead and belongs to the next group.
+    /// A key that was already read from the backups, and is held over for the next batch.
     held: Option<Restored>,
     bar: ProgressBar,
     /// Set to stop the restore early: no more groups of keys are handed out, even if keys remain.

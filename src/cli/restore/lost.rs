@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::cli::eprint_line;
 use crate::limits::RESTORE_TROUBLES_NAMED;
 
-/// Formats the data lost from a damaged backup as JSON, listing every recorded token range.
+/// Lists the token ranges that could not be read from a damaged backup, as JSON.
 pub(super) fn lost_json(losses: &Losses) -> Value {
     let place = |Wound { from, to, keys, what, .. }: &Wound| json!({ "from": format!("{from:032x}"), "to": format!("{to:032x}"), "records": keys, "what": what });
     losses.wounds.iter().map(place).collect()

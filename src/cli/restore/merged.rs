@@ -25,14 +25,14 @@ pub(super) struct Restored {
     pub(super) values: Vec<(Bytes, Option<Hlc>)>,
 }
 
-/// The keyspaces that are restored.
+/// Selects which keyspaces to restore: all, or a single one that may be renamed.
 pub(super) enum Selection<'a> {
     All,
     One { name: &'a str, new_name: &'a str },
 }
 
 impl<'a> Selection<'a> {
-    /// The destination keyspace for the keys of `keyspace`; `None` if they are not restored.
+    /// Returns the keyspace into which the backed-up `keyspace` is restored, or `None` if it is not selected.
     pub(super) fn destination(&self, keyspace: &'a str) -> Option<&'a str> {
         match self {
             Selection::All => Some(keyspace),
@@ -45,9 +45,10 @@ impl<'a> Selection<'a> {
 pub(super) struct Merged {
     sources: Vec<(ChainReader, Option<ScanEntry>)>,
     policies: HashMap<Vec<u8>, ConflictPolicy>,
-    /// If only one keyspace is restored, its name in the backup and its destination name.
+    /// For a single-keyspace restore, the keyspace's name in the backup and the name under which it is restored.
     only: Option<(String, String)>,
-    /// The number of records in all backups: an upper bound on the number of keys.
+    /// The total number of records in all backups. A key may appear in several backups, so this is an upper bound on
+    /// the number of keys.
     pub(super) records: u64,
     pub(super) read: u64,
     arena: BytesMut,
@@ -116,8 +117,8 @@ impl Merged {
         let name = || format!("token {:032x}, key {}", first.0, first.1.escape_ascii());
         let key = ObjectKey::from_routed(first.1.clone()).filter(|key| key.token().0 == first.0);
         let Some(key) = key else { return Ok(Some(Err(name()))) };
-        // If the backups do not record the keyspace's policy, keep all siblings: users can notice an extra value, but
-        // not a missing one.
+        // If the keyspace's conflict policy is unknown, keep all concurrent values (siblings). That is the safer
+        // choice: users can notice an extra value, but not a missing one.
         let policy = self.policies.get(key.keyspace()).copied().unwrap_or(ConflictPolicy::Siblings);
         let object = merge(objects, policy, &mut self.arena);
         Ok(Some(object.map(|object| Restored { key, values: live_values(&object, now()) }).ok_or_else(name)))

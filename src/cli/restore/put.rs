@@ -78,25 +78,26 @@ enum Action {
     Expired,
 }
 
-/// Decides how to restore a key, given its current state `found` in the cluster.
+/// Decides how to restore a key. `found` is the key's current state in the cluster.
 ///
-/// A key normally counts as already restored only if both its values and its expiry time match the backup. `put_before`
-/// is true if this restore has already tried to write the key. The expiry time is then ignored, because that earlier
-/// write may have stored a slightly later one.
+/// A key counts as already restored if its values and its expiry time match the backup. If this restore has already
+/// tried to write the key (`put_before`), only the values are compared. That earlier write may have stored a slightly
+/// later expiry time.
 fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: Existing, put_before: bool) -> Action {
     let now = now();
     let alive: Vec<_> = restored.values.iter().filter(|(_, expiry)| expiry.is_none_or(|expiry| now < expiry)).collect();
     let Some(latest) = alive.len().checked_sub(1) else { return Action::Expired };
     let wanted = match keyspace.policy {
-        // These policies keep only the latest value.
+        // Restore only the latest value, because these conflict policies keep one value per key.
         ConflictPolicy::Lww | ConflictPolicy::Register => &alive[latest..],
         ConflictPolicy::Siblings => &alive[..],
     };
-    // Always set a TTL; otherwise the keyspace's default would apply.
+    // Set an explicit TTL even for values that never expire. Otherwise the keyspace's default TTL would apply.
     let ttl = |expiry: Option<Hlc>| left(expiry, now).min(keyspace.ttl_max.unwrap_or(Duration::MAX));
     let put = |(value, expiry): &(Bytes, Option<Hlc>)| {
         let put = Operation::put(Bytes::copy_from_slice(restored.key.key()), value.clone()).ttl(ttl(*expiry));
-        // The context prevents overwriting a register that another client has changed since the get.
+        // For a register (a compare-and-set key), make the put conditional on the version just read. This avoids
+        // overwriting another client's concurrent change.
         if keyspace.policy == ConflictPolicy::Register { put.seen(found.context.clone()) } else { put }
     };
     let has_others = found.values.iter().any(|value| !wanted.iter().any(|(known, _)| known == value));
@@ -108,7 +109,8 @@ fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: E
         _ if !has_others && !has_other_end => Action::Put(missing.into_iter().map(|value| put(value)).collect()),
         Existing::Skip => Action::LeaveAlone,
         Existing::Overwrite => {
-            // The first put replaces all versions that the get returned; the others become its siblings.
+            // Only the first put carries the causal context, so it replaces all existing values. The remaining puts add
+            // their values as siblings.
             let mut puts: Vec<Operation> = wanted.iter().map(|value| put(value)).collect();
             puts[0] = puts[0].clone().seen(found.context.clone());
             Action::Put(puts)
@@ -145,8 +147,8 @@ impl Worker {
     fn restore(&self, keys: Vec<Restored>) -> Result<Tally, Failure> {
         let name = keys[0].key.keyspace();
         let Some(keyspace) = self.keyspaces.get(name) else {
-            // Count the keys as deleted. The earlier check reported every missing keyspace that the backups describe,
-            // so any other had been dropped before the backup.
+            // The keyspace was dropped before the backup, so count its keys as deleted. If a backup manifest listed it,
+            // the check before the restore would have reported it as missing.
             return Ok(Tally { deleted: keys.len() as u64, ..Tally::default() });
         };
         let options = Options::new().keyspace(name).timeout(self.timeout);
@@ -180,7 +182,7 @@ impl Worker {
             };
             let put_before = work.put_before.contains(restored.key.routed());
             match action_for(&restored, &found, keyspace, self.existing, put_before) {
-                // An earlier attempt stored the key, but the reply was lost.
+                // Count the key as restored: an earlier attempt wrote it, and only the reply was lost.
                 Action::Nothing if put_before => work.tally.restored += 1,
                 Action::Nothing => work.tally.already += 1,
                 Action::LeaveAlone => work.tally.left_alone += 1,
@@ -194,7 +196,8 @@ impl Worker {
         self.put(work, puts, options)
     }
 
-    /// Puts the first value of every key, then the second, and so on, so that two puts of one key are never concurrent.
+    /// Sends the puts in rounds: the first value of every key, then the second, and so on. Two puts of the same key are
+    /// therefore never concurrent.
     fn put(&self, work: &mut Work, mut puts: VecDeque<Puts>, options: &Options) -> Result<(), Failure> {
         while !puts.is_empty() {
             let (mut going, mut operations) = (Vec::new(), Vec::new());
@@ -219,7 +222,7 @@ impl Worker {
     }
 }
 
-/// A key, and the puts that it still needs.
+/// A key being restored, and its remaining put operations.
 type Puts = (Restored, std::vec::IntoIter<Operation>);
 
 struct Work {
@@ -231,8 +234,8 @@ struct Work {
 }
 
 impl Work {
-    /// Handles a failed request for one key. Aborts the restore if the key's keyspace no longer exists. Otherwise
-    /// queues the key for the next attempt if a retry may help and attempts remain, or else counts the key as failed.
+    /// Handles a failed request for one key. Aborts the restore if the key's keyspace has been dropped. Queues the key
+    /// for a retry if that may help and attempts remain. Otherwise counts the key as failed.
     fn fail(&mut self, restored: Restored, error: &Error) -> Result<(), Failure> {
         if let Error::Refused { refusal: Refusal::UnknownKeyspace, .. } = error {
             let name = restored.key.keyspace().escape_ascii();

@@ -1,5 +1,5 @@
-//! Restores the settings of a cluster. Keyspaces are restored before the keys; users and certificate authorities after
-//! them, so that no program logs in to a half-restored cluster.
+//! Restores a cluster's settings from a backup. Keyspaces are restored before the data. Users and certificate
+//! authorities are restored after it, so that no application can log in to a half-restored cluster.
 
 use std::time::Duration;
 
@@ -21,14 +21,15 @@ use crate::cli::{Exit, Failure, Fields, Target, eprint_line};
 use crate::config::keyspaces::{parse_policy, with_defaults};
 use crate::http_server::USERS_PATH;
 
-/// The maximum number of users restored per admin request. A user takes up to 5 KiB, and a request may have at most 16
-/// KiB in base64.
+/// The maximum number of users restored per admin request. A base64-encoded request is limited to 16 KiB, and each user
+/// takes up to 5 KiB.
 const USERS_AT_ONCE: usize = 2;
 
 /// The cluster settings recorded in the newest of the backups being restored.
 pub(super) struct Settings {
     saved: ClusterSettings,
-    /// False for a backup made by version 0.1.0, which contains only some of each keyspace's settings, and no users.
+    /// True if the backup holds all cluster settings. Backups from rondo 0.1.0 hold only some keyspace settings, and no
+    /// users.
     is_complete: bool,
     cluster_id: u128,
 }
@@ -36,8 +37,8 @@ pub(super) struct Settings {
 /// The cluster to restore into.
 pub(super) struct Destination {
     admin: AdminAddress,
-    /// True if the destination counts as a new cluster: either the backup comes from a different cluster, or none of
-    /// the backup's users exist in the destination yet.
+    /// True if the restore treats the destination as a new cluster, whose settings it may overwrite. That applies if
+    /// the backup comes from a different cluster, or if none of its users exist in the destination yet.
     is_new: bool,
 }
 
@@ -55,7 +56,8 @@ impl Settings {
             ..ClusterSettings::default()
         });
         saved.keyspaces.retain(|keyspace| chains.iter().any(|chain| holds(chain.newest(), &keyspace.name)));
-        // Drop the temporary restore user, which the backup contains if it was made during a restore.
+        // A restore may create a temporary user for itself. Do not restore that user from a backup that was made during
+        // a restore.
         saved.access.remove(RESTORE_USER);
         Settings { saved, is_complete, cluster_id }
     }
@@ -115,7 +117,7 @@ impl Destination {
         http_client::post(&self.admin, USERS_PATH, &json!({ "do": "remove", "name": RESTORE_USER }))?;
         let order = json!({ "do": "create", "name": RESTORE_USER, "write": [ALL_KEYSPACES] });
         let created = http_client::order(&self.admin, USERS_PATH, &order)?;
-        // Nodes with their own certificates are verified against the CA file named in the environment.
+        // Also trust the CA file in `RONDO_CACERT`, for nodes whose certificates were not issued by the cluster's CA.
         let own = std::env::var_os("RONDO_CACERT").and_then(|path| std::fs::read_to_string(path).ok());
         let pem = http_client::get(&self.admin, "/admin/ca")?.body + &own.unwrap_or_default();
         Login::new(RESTORE_USER, created.text("password"))
@@ -133,8 +135,8 @@ impl Destination {
             send(&self.admin, &ClusterSettings { access, ..ClusterSettings::default() }, self.is_new, is_last)
         };
         let authorities = Access { authorities: authorities.clone(), ..Access::default() };
-        // Restore the CA first where possible (over a Unix socket), because a repeated restore skips the CA once it
-        // finds users from the backup.
+        // Restore the CA before the users where possible, that is, over a Unix socket. If the restore is interrupted
+        // and run again, it skips the CA as soon as any backed-up user exists.
         let is_socket = matches!(self.admin, AdminAddress::Socket(_));
         let mut has_old_ca = is_socket && send(authorities.clone(), false)?["has_other_authorities"] == true;
         let mut added = 0;
@@ -182,7 +184,8 @@ fn holds(manifest: &BackupManifest, keyspace: &str) -> bool {
     manifest.keyspace.as_ref().is_none_or(|only| only == keyspace)
 }
 
-/// Builds a keyspace's settings from the partial description in a version 0.1.0 backup, with defaults for the rest.
+/// Builds a keyspace's settings from a rondo 0.1.0 backup. Such a backup records only some settings; the others get
+/// their defaults.
 fn keyspace_of(rule: &KeyspaceRule, manifest: &BackupManifest) -> Keyspace {
     let policy = parse_policy(&rule.policy).unwrap_or(ConflictPolicy::Siblings);
     let keyspace = Keyspace { policy, ..with_defaults(&rule.name) };

@@ -1,9 +1,8 @@
-//! Builds a data directory in a subdirectory of its final location, `DATA`. A sibling directory would not work: `DATA`
-//! may be a mount point, and this user may be unable to write to its parent.
+//! Builds a restored data directory, `DATA`, in the staging subdirectory `DATA/.restoring`. Staging next to `DATA`
+//! would not work: `DATA` may be a mount point, and its parent may not be writable.
 //!
-//! The files are created in `DATA/.restoring` and then moved up into `DATA`. The file that identifies the node is moved
-//! last. A node refuses a directory that has files but no identity file, so it never starts on an interrupted restore.
-//! The next restore removes the leftovers.
+//! The finished files are moved up into `DATA`, with the node's identity file last. A node refuses a directory that has
+//! files but no identity file, so it never starts on an interrupted restore. The next restore removes the leftovers.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
@@ -14,8 +13,7 @@ use std::path::{Path, PathBuf};
 use rondo_storage::backup::BackupError;
 
 const STAGING: &str = ".restoring";
-/// The name of the file in which a restore lists the entries that it moves from the staging directory into the data
-/// directory.
+/// The name of the file that lists the entries to be moved from the staging directory into the data directory.
 const MOVED: &str = "moved";
 const IDENTITY: &str = "identity";
 /// The directory at the root of every ext4 file system. It is ignored when checking that the target is empty.
@@ -76,7 +74,8 @@ impl Staging {
         }
         fs::remove_dir_all(&staging)?;
         let parent = self.data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // Sync the parent directory if it can be opened. If it cannot, this restore has not added an entry to it.
+        // Sync the parent directory, in case this restore created the data directory. If the parent cannot be opened,
+        // the restore did not create it, and no sync is needed.
         File::open(parent).map_or(Ok(()), |parent| parent.sync_all())
     }
 }

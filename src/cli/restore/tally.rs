@@ -11,7 +11,7 @@ use crate::limits::RESTORE_TROUBLES_NAMED;
 /// The results of a restore: the number of keys with each outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tally {
-    /// The number of keys that were restored with the durability that their keyspace requires.
+    /// The number of keys that were written successfully, with the durability that their keyspace requires.
     pub(super) restored: u64,
     /// The number of keys for which the cluster already had the backup's values.
     pub(super) already: u64,
@@ -19,7 +19,7 @@ pub(super) struct Tally {
     pub(super) left_alone: u64,
     /// The number of keys that were already deleted when the backup was made, or have expired since.
     pub(super) deleted: u64,
-    /// The number of keys that the restore could not write, and that are not known to exist in the cluster.
+    /// The number of keys that could not be written. Keys that are known to exist in the cluster are not counted.
     pub(super) refused: u64,
     /// The number of records that were read intact from the backup, but do not decode as valid objects.
     pub(super) undecodable: u64,
@@ -30,7 +30,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Remembers the description of a key that could not be restored, for the final report. Only the first few are
+    /// Records a message about a key that could not be restored, for the final report. Only the first few messages are
     /// kept.
     pub(super) fn name(&mut self, trouble: String) {
         if self.troubles.len() < RESTORE_TROUBLES_NAMED {
@@ -38,8 +38,8 @@ impl Tally {
         }
     }
 
-    /// Adds the restore counts of one group of keys to this total. The field `lost` (data unreadable in the backup) is
-    /// left out, because only the backup reader tracks it.
+    /// Adds the counts in `other` to this total. Skips the field `lost` (unreadable backup data), which only the backup
+    /// reader tracks.
     pub(super) fn add(&mut self, other: Tally) {
         self.restored += other.restored;
         self.already += other.already;
