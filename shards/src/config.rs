@@ -51,7 +51,7 @@ pub struct NodeConfig {
     /// include the node itself. If empty, the node founds its own cluster. Seeds also serve to find members whose
     /// address has changed.
     pub join: Vec<String>,
-    /// The number of virtual nodes in the ring, as the exponent b of 2^b. Used when a cluster is founded.
+    /// The base-2 logarithm of the number of virtual nodes in the ring. Used when a new cluster is created.
     pub vnode_bits: VNodeBits,
     /// True if a new cluster may get more virtual nodes than `vnode_bits` specifies, so that they are spread evenly
     /// over the shards.
@@ -81,10 +81,10 @@ pub struct NodeConfig {
     pub repair: RepairLimits,
     /// Maximum client connections per shard; further ones are refused.
     pub connections_max: usize,
-    /// True if anonymous clients may also connect from other machines, provided that the cluster accepts anonymous
-    /// clients.
+    /// True if clients on other machines may connect without a login. Applies only if the cluster accepts anonymous
+    /// clients at all.
     pub is_open: bool,
-    /// The record of clients that have connected to any port without a login.
+    /// Tracks the clients that have connected to any port without a login.
     pub anonymous_clients: Arc<AnonymousClients>,
     /// The server certificate presented to TLS clients.
     pub certificate: Arc<ServerCertificate>,
@@ -102,13 +102,14 @@ impl NodeConfig {
     }
 }
 
-/// How the size of the object cache follows from [`NodeConfig::cache_bytes`].
+/// How the object cache's actual size is derived from its base size, [`NodeConfig::cache_bytes`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CacheSizing {
     Fixed,
-    /// The object cache gets its base size, plus the unused part of the memory budget [`NodeConfig::filter_bytes`].
+    /// The object cache gets its base size, and borrows whatever the Bloom filters leave unused of
+    /// [`NodeConfig::filter_bytes`].
     Borrowing,
-    /// Like `Borrowing`, and the cache shrinks while the machine is short of memory.
+    /// Like `Borrowing`, but the cache also shrinks while the machine is short of memory.
     Yielding,
 }
 

@@ -18,7 +18,7 @@ pub const TURN_BYTES_MAX: usize = 64 * 1024;
 pub const TURN_REQUESTS_MAX: usize = 1024;
 /// Maximum encrypted bytes per read from a TLS connection.
 pub const SEALED_READ_BYTES_MAX: usize = 47 * 1024;
-/// Minimum size of a read from a TLS connection, used when there is little space for the decrypted bytes.
+/// Minimum bytes requested per read from a TLS connection, even if the buffer for decrypted bytes is nearly full.
 pub const SEALED_READ_BYTES_MIN: usize = 512;
 /// The longest TLS record, with its header.
 pub const RECORD_BYTES_MAX: usize = 17 * 1024;
@@ -28,7 +28,7 @@ pub const SEALED_BYTES_MAX: usize = 65 * 1024;
 /// with `Busy`.
 pub const INBOX_BATCHES_MAX: usize = 256;
 /// Maximum number of reply batches in a shard's inbox. If the inbox is full, the sending shard keeps its replies and
-/// retries in each iteration of its event loop. It cannot hold more replies than there are requests in progress.
+/// retries in each event-loop iteration. The number of requests in progress bounds the replies kept.
 pub const REPLY_BATCHES_MAX: usize = 256;
 /// How long a thread that is not a shard executor waits to send a message to a shard whose inbox is full.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);
@@ -42,12 +42,12 @@ pub const CALLS_WAITING_MAX: usize = 16;
 /// Maximum number of scripts waiting for the interpreter; further ones are refused as busy. Each script takes at most
 /// 100 ms, and usually less than 0.1 ms.
 pub const SCRIPTS_WAITING_MAX: usize = 1024;
-/// The script interpreter counts as stuck if it has pending work and makes no progress for this long. This is five
-/// times the longest time limit of any work that the interpreter does.
+/// The script interpreter counts as stuck if it has pending work and makes no progress for this long. The value is five
+/// times the interpreter's longest time limit.
 pub const SCRIPTS_STUCK_AFTER: Duration = Duration::from_secs(5);
-/// Limits, per port, on connections that have not completed their handshake: their number (`room`), the time for the
-/// handshake (`stay`), and new connections per second (`rate`). A handshake takes 0.1 ms, so at the maximum rate
-/// handshakes use a fifth of a CPU core.
+/// Per-port limits on connections that are still in their handshake: how many (`room`), for how long (`stay`), and how
+/// many new ones per second (`rate`). A handshake takes 0.1 ms, so at the maximum rate handshakes use a fifth of a CPU
+/// core.
 pub const PENDING: PendingLimits = PendingLimits { room: 1024, stay: Duration::from_secs(5), rate: 2000 };
 /// Pause after `accept` fails for lack of file descriptors, to give other connections time to close.
 pub const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -67,9 +67,9 @@ pub const STOP_WITHIN: Duration = Duration::from_secs(15);
 pub const SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(750);
 /// Time between two checks of the data directory's lock, hence how long a removed lock can go unnoticed.
 pub const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Inodes to keep free: log segments and the files of a checkpoint need some.
+/// Minimum number of inodes to keep free, so that log segments and checkpoint files can still be created.
 pub const INODES_FREE_MIN: u64 = 32;
-/// A shard is reported as silent (unresponsive) if its executor has not run for this long.
+/// A shard is reported as unresponsive if its event loop has not run for this long.
 pub const SHARD_SILENT_AFTER: Duration = Duration::from_secs(1);
 /// The interval at which a shard publishes its status report for other threads to read.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
@@ -81,11 +81,11 @@ pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// File descriptors that a node needs in addition to client connections and peer links: for io_uring instances, logs,
 /// stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
-/// Number of file descriptors that each shard reserves for its runs (sorted files), one per file. This is enough for
-/// 1.3 TB of data, or for half as much data while a backup is running.
+/// Number of file descriptors that each shard reserves for its sorted files (SSTables), one per file. This is enough
+/// for 1.3 TB of data, or for half as much while a backup is running.
 pub const RUN_DESCRIPTORS: u64 = 4096;
 /// The default size, in bytes, of a shard's object cache on a small machine. The shard's Bloom filters get the same
-/// amount. Both get more by default only if the whole node still fits into half of the machine's memory.
+/// amount. The defaults are larger only if the whole node then still fits into half of the machine's memory.
 pub const MEMORY_PART_BYTES_SMALL: usize = 64 << 20;
 /// Minimum combined memory of a shard's object cache and filters, in bytes.
 pub const MEMORY_SHARED_BYTES_MIN: usize = 16 << 20;
@@ -103,10 +103,10 @@ pub const DEVICE_BUFFER_KEPT_BYTES_MAX: usize = 32 << 10;
 /// Maximum number of times that a disk read is retried after `EAGAIN` or `EINTR` while it makes no progress. After that
 /// the read fails.
 pub const DEVICE_READ_RETRIES_MAX: u8 = 16;
-/// Threads that read for one shard where io_uring is unavailable.
+/// Number of disk reader threads per shard when io_uring is unavailable.
 pub const DEVICE_READ_THREADS: usize = 8;
-/// Duration above which an io_uring submission is assumed to have blocked on the disk; 64 reads normally take a third
-/// of a millisecond.
+/// An io_uring submission that takes this long is assumed to have blocked on the disk. Submitting 64 reads normally
+/// takes a third of a millisecond.
 pub const SUBMISSION_BLOCKED_AFTER: Duration = Duration::from_millis(50);
 /// How long all reads are delegated to the kernel's worker threads after an io_uring submission has blocked.
 pub const SUBMISSION_DELEGATED_FOR: Duration = Duration::from_secs(2);
@@ -160,6 +160,6 @@ pub const CERTIFICATE_WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 36
 /// The tolerated clock skew for a newly issued certificate. A client accepts the certificate even if the client's clock
 /// is this far behind the node's.
 pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
-/// How long a member that starts with a new data directory waits for the other members to send it the current topology.
-/// Without this limit, the members would wait for each other forever if all were moved to new disks at the same time.
+/// How long a member with a new data directory waits at startup for another member to send it the current topology.
+/// Without this timeout, members that all moved to new disks at once would wait for each other forever.
 pub const OTHERS_HEARD_WITHIN: Duration = Duration::from_secs(3);

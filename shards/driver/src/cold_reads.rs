@@ -1,5 +1,6 @@
-//! Requests to the store thread, and their answers: scans, bulk transfers, and the gets that [`crate::device_reads`]
-//! cannot finish. Requests are collected during a turn of the event loop and sent at its end.
+//! Sends requests to the store thread (the shard's background thread for storage work) and handles its answers. The
+//! requests are scans, bulk transfers, and the gets that [`crate::device_reads`] cannot finish. They are batched, and
+//! sent at the end of each event-loop iteration.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,7 @@ pub(crate) struct ColdReads {
     /// True if the store thread was asked for a current snapshot of the Bloom filters and indexes, and has not answered
     /// yet.
     awaits_filter: bool,
-    /// The store thread has ended: only memory can be read.
+    /// True if the background storage thread has exited. Only keys that are in memory can then be read.
     pub(crate) has_ended: bool,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub(crate) trouble: Option<String>,
@@ -71,11 +72,11 @@ impl Shard {
         }
     }
 
-    /// Requeues a request that did not fit into the store thread's queue. It is sent again at the end of the next event
-    /// loop turn, unless the thread has ended.
+    /// Requeues a request that did not fit into the store thread's queue. It is sent again at the end of the next
+    /// event-loop iteration, unless the thread has exited.
     ///
-    /// A read or scan is dropped if the operation that needed it has ended. So there are never more queued reads and
-    /// scans than operations.
+    /// A read or scan is dropped if no operation waits for it any more. The number of operations therefore bounds the
+    /// queue.
     pub fn take_back(&mut self, request: StoreRequest) {
         if self.cold_reads.has_ended {
             return;
@@ -123,8 +124,8 @@ impl Shard {
             StoreAnswer::Exported(page) => self.take_exported(now, page, out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(table) => self.checkpoint.applied = Some(table),
-            // Ignore the report while a data loss is already being recorded. The store thread is notified when that is
-            // done.
+            // Ignore this data loss while an earlier one is still being saved. Afterwards the store thread is told what
+            // was saved, and reports any other loss again.
             StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
             StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {
@@ -167,15 +168,15 @@ impl Shard {
 
     /// True if no other replica holds the key.
     ///
-    /// The result decides how a read is handled in a token range that has lost data. If this is the only replica, a
-    /// stored object is reported as unreadable when a newer version may have been lost. If there are other replicas,
-    /// the protocol core serves nothing from that range until they have answered.
+    /// This matters for reads in a token range that has lost data. Without other replicas, an object is reported as
+    /// unreadable if a newer version may have been lost. With other replicas, reads in that range wait for their
+    /// answers.
     pub(crate) fn is_only_copy(&self, key: &ObjectKey) -> bool {
         let keyspace = self.view().keyspace(key.keyspace());
         keyspace.is_none_or(|keyspace| self.view().copies_of(keyspace) == 1)
     }
 
-    /// Builds the record of data loss (wound) for one damaged object.
+    /// Builds a `Wound` (a record of lost data) for the one damaged object at `token`.
     fn lost_object(&self, token: u128) -> Wound {
         let what = "a stored object is damaged".to_owned();
         let (upto, cause) = (self.store.committed_lsn(), WoundCause::StoreRot);
@@ -187,8 +188,8 @@ impl Shard {
         LoadResult::Unreadable
     }
 
-    /// Handles the exit of the store thread by failing all reads and bulk changes that the protocol core still awaits.
-    /// Range scans are left unanswered. Repair depends on these scans, so this shard takes no further part in it.
+    /// Handles the exit of the background storage thread: fails all pending reads and bulk changes. Range scans are
+    /// left unanswered, which stops this shard from taking part in repair.
     fn lose_store_thread(&mut self, now: Now, reason: String, out: &mut Outputs) {
         let shard = self.index.0;
         tracing::error!(shard, reason, "the storage thread has exited; keys that are not in memory cannot be read");

@@ -1,10 +1,10 @@
-//! The node's control plane, which its first shard runs on behalf of all shards.
+//! The node's control plane: gossip and the topology consensus. The first shard runs it on behalf of all shards.
 //!
-//! Each shard periodically reports its state, including the peers that it finds unresponsive, to the first shard. The
-//! first shard combines these reports and gossips them. Gossip is informational: it is displayed and determines which
-//! peer is asked first, but never what a shard may do.
+//! Each shard periodically reports its state to the first shard, including which peers it finds unresponsive. The first
+//! shard combines these reports and gossips them. Gossip is only advisory: it is displayed, and it decides which peer
+//! is asked first. It never decides what a shard may do.
 //!
-//! The control plane also takes part in the consensus on the topology, and passes each decided topology to all shards.
+//! Each topology that the consensus decides is passed to all shards.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -33,8 +33,8 @@ use crate::shard::Shard;
 
 /// The shard that runs the control plane on every node.
 pub(crate) const CONTROL: ShardIndex = ShardIndex(0);
-/// How long a shard's state report stays valid. Reports expire so that a stalled shard does not keep marking peers as
-/// unresponsive.
+/// How long the first shard trusts another shard's state report. Without expiry, the last report of a stalled shard
+/// would keep marking peers as unresponsive.
 const PART_COUNTS_FOR: Duration = Duration::from_secs(2);
 /// Averaging interval of the request rate.
 const RATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,8 +52,8 @@ pub(crate) struct Control {
     ready_since: Option<Instant>,
     pub(crate) readmission: Readmission,
     sweep_interval: Duration,
-    /// When the next tombstone sweep (a cluster-wide purge of deleted objects) became due. The sweep starts once all
-    /// members report that they are ready for it.
+    /// The time since which a tombstone sweep (a cluster-wide purge of deleted objects) has been due. The sweep starts
+    /// once all members report that they are ready for it.
     pub(crate) sweep_due_since: Option<Instant>,
     anonymous_clients: u32,
 }
@@ -86,8 +86,8 @@ impl Control {
         now: Instant,
     ) -> Option<Control> {
         let Introduction { shards, life, .. } = introduction;
-        // Start gossip versions at the process start time (`life`) in seconds. A node publishes at most about one new
-        // state per second, so after a restart it begins with a higher version.
+        // The first gossip version is the process start time (`life`) in seconds. Versions grow by at most about one
+        // per second, so a restarted node starts above its earlier versions.
         let first = GossipVersion((Hlc(*life).millis() / 1000) as u32);
         let seed = life ^ u64::from(view.me.0);
         let parts = vec![None; shards.get().into()];
@@ -141,8 +141,8 @@ impl Shard {
             hint_bytes: stats.hint_bytes,
             complete: if self.core.incomplete() == 0 { self.core.epoch() } else { 0 },
             settled: if self.core.is_settled() { self.core.epoch() } else { 0 },
-            // Report at least one dead object while a change feed exists, so that tombstone sweeps stay due. Sweeps
-            // limit how much a feed repeats after a bulk fill.
+            // While a change feed exists, report at least one deleted object, so that the cluster keeps running
+            // tombstone sweeps. Sweeps limit how many changes a feed repeats after a bulk import from another replica.
             dead_objects: self.dead_objects().max(stats.feeds.min(1)),
             silent: self.links.silent().collect(),
             details: Some(NodeDetails {
@@ -210,7 +210,8 @@ impl Shard {
         self.agree(now, out, |agreement, now, actions| agreement.on_message(from, word, now, actions));
     }
 
-    /// Asks the sender of a message for the topology if the message's epoch is later than this shard's.
+    /// Requests the current topology from the node `from`, if its message carried a newer topology version (`epoch`)
+    /// than this shard knows.
     #[inline]
     pub(crate) fn notice_epoch(&mut self, now: Now, from: NodeId, epoch: u64, out: &mut Outputs) {
         if self.core.epoch() < epoch {
@@ -306,9 +307,9 @@ impl Shard {
             return reject(RejectReason::NotYet, format!("{} has only just joined the cluster", member.name));
         }
         if known.is_some() || join.former != 0 {
-            // Admit a known member immediately: it announces its new data directory after it starts, and need not wait
-            // for a majority before its data is restored. A removed node also gets the topology, and sees that it is no
-            // longer in it.
+            // Admit an existing member immediately, so that restoring its data need not wait for a majority. It
+            // announces its new data directory once it has started. A removed node also gets the topology, from which
+            // it learns of its removal.
             let topology = if known.is_some() { topology.clone() } else { topology.without_secrets() };
             return Ok(PeerAdmitted { topology });
         }
@@ -321,8 +322,8 @@ impl Shard {
         reject(RejectReason::NotYet, "the members have not agreed yet; try again".to_owned())
     }
 
-    /// If the peer that sent `hello` has been removed from the cluster, returns the topology that informs it of its
-    /// removal.
+    /// If the peer that sent `hello` has been removed from the cluster, returns the topology to send to it. The peer
+    /// learns of its removal from that topology.
     pub fn farewell(&self, hello: &PeerHello) -> Option<PeerAdmitted> {
         let topology = self.decided()?;
         let is_gone = topology.member(hello.greeting.from.node).is_none();
@@ -330,21 +331,21 @@ impl Shard {
         (is_gone && is_behind).then(|| PeerAdmitted { topology: topology.without_secrets() })
     }
 
-    /// Handles a topology that the peer `from` has sent instead of accepting this shard's outgoing link. A peer does so
-    /// when this node has been removed from the cluster.
+    /// Handles a topology that the peer `from` has sent in reply to a connection attempt. A peer sends one instead of
+    /// accepting the connection if this node has been removed from the cluster.
     pub fn on_topology(&mut self, now: Now, from: NodeId, told: PeerAdmitted, out: &mut Outputs) {
         self.on_agreement_message(now, from, AgreementMessage::Decided { topology: told.topology }, out);
     }
 
-    /// Proposes the next change of the topology that is due:
-    /// - announce a changed data directory, key or address of this node;
-    /// - replace the ring when all keys have moved to the next one;
+    /// Proposes the next topology change that is due, which is one of these:
+    /// - announce this node's new data directory, TLS key or address;
+    /// - switch to the new ring once all data has moved to it;
     /// - free the names of dropped keyspaces;
     /// - remove a member that has left the ring and handed over its data;
-    /// - sweep deleted objects.
+    /// - purge tombstones.
     ///
-    /// Any member may propose the first kind of change. The other kinds are proposed only by keepers (the members that
-    /// vote on the topology). Each keeper waits [`CONCLUDE_AFTER`] longer than the keeper before it.
+    /// Any member may propose the first kind; only voting members propose the others. To avoid collisions, each voter
+    /// waits [`CONCLUDE_AFTER`] longer than the one ranked before it.
     fn conclude_change(&mut self, now: Now, out: &mut Outputs) {
         let is_full = self.disk.condition() == DiskCondition::Full;
         let Some(control) = &mut self.control else { return };
@@ -370,7 +371,7 @@ impl Shard {
             topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
         let interval = control.sweep_interval.min(if is_full { SWEEP_INTERVAL_FULL } else { Duration::MAX });
         let is_time = match view.sweeps.latest.time {
-            // The first sweep comes one interval after the start.
+            // No tombstone sweep has run yet: the first is due one interval after this node's start.
             Hlc(0) => Instant(0) + interval <= now.instant,
             latest => latest <= now.wall.minus(interval),
         };
@@ -393,8 +394,8 @@ impl Shard {
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
             let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
-            // A tombstone sweep's timestamp must not be in the future for any member, so a node whose clock is skewed
-            // leaves the proposal to others.
+            // A node with a skewed clock must not propose a tombstone sweep, because the sweep's timestamp could lie in
+            // another member's future.
             let is_clock_right =
                 Duration::from_millis(self.core.clock_ahead_millis(now).unsigned_abs().into()) < CLOCK_SKEW_MAX;
             let may_sweep = is_sweep_due && is_clock_right && topology.members.iter().all(is_settled);

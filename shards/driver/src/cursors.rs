@@ -1,9 +1,9 @@
-//! Saves the repair cursors in the shard's catalogue (its metadata store), and loads them at the next start. A repair
-//! cursor is the position in another replica's log up to which this shard has merged everything.
+//! Saves the repair cursors in the shard's metadata store, and loads them at the next start. A repair cursor is a
+//! position in another replica's log: this shard has merged everything up to it.
 //!
-//! After a power cut the catalogue may return older cursors. If the shard has lost data since they were saved, they are
-//! invalid. To detect this, the saved value starts with the ID of the shard's log history and its count of recorded
-//! data losses. The value is ignored unless both match the manifest.
+//! After a power cut, the metadata store may return older cursors. These are invalid if the shard has lost data since
+//! they were saved. To detect this, the saved value starts with two numbers: the ID of the shard's log history and its
+//! count of data losses. The value is ignored unless both match the manifest.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +21,12 @@ const NAME: &str = "cursors";
 #[derive(Debug)]
 pub(crate) struct CursorSaver {
     lineage: u64,
-    /// The count of recorded wounds (data losses), as in the durable manifest.
+    /// The number of data losses that the shard has durably recorded in its manifest.
     pub(crate) wounds_noted: u64,
     looked_at: Instant,
     saved_at: Instant,
-    /// The topology epoch, the count of data losses, and whether the shard was in sync, when the repair cursors were
-    /// last saved. If any of the three changes, most saved cursors are obsolete, so they are saved again.
+    /// The shard's state when its repair positions (cursors) were last saved: topology version, count of data losses,
+    /// and whether it was in sync. A change of any of these makes most saved cursors obsolete, and triggers a new save.
     saved_in: Option<(u64, u64, bool)>,
     /// The encoded repair cursors as last saved. Unchanged cursors are not saved again, so an idle shard writes
     /// nothing.
@@ -68,7 +68,7 @@ impl Shard {
         }
     }
 
-    /// Asks the store thread to save the repair cursors, if they have changed.
+    /// Asks the store thread to save the repair cursors (positions in other replicas' logs), if they have changed.
     pub(crate) fn save_cursors(&mut self) {
         let value = Bytes::from([self.cursor_saver.header(), self.core.saved_cursors()].concat());
         if value != self.cursor_saver.saved {

@@ -28,16 +28,16 @@ pub struct ReadId(usize);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeviceReads {
-    /// Disk lookups that have not started yet. When the queue grows long, it is pruned of lookups whose requesting
-    /// operation has already ended. The limit on concurrent operations therefore also bounds this queue.
+    /// Disk lookups that have not started yet. When the queue grows long, lookups that no operation waits for are
+    /// removed. The limit on concurrent operations therefore also bounds this queue.
     queued: VecDeque<ColdRead>,
-    /// The smallest length that the queue of disk lookups has had since it was last pruned of obsolete lookups. The
-    /// queue is not pruned again before it has grown to twice this length.
+    /// The minimum length of `queued` since its obsolete lookups were last removed. They are not removed again until
+    /// the queue is twice this long.
     awaited: usize,
     /// The gets that wait for a device read, indexed by read id.
     slots: Vec<Option<ColdGet>>,
     free: Vec<usize>,
-    /// When the device last completed a read, or received one while it was idle.
+    /// When the disk last made progress: it completed a read, or went from idle to busy. Used to detect a stalled disk.
     progress_at: Instant,
 }
 
@@ -49,8 +49,8 @@ impl DeviceReads {
         self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
     }
 
-    /// Returns the time since which the device has had reads in progress without completing any. This detects a stalled
-    /// device. A busy device that still completes reads does not count as stalled, however long its queue is.
+    /// Returns when the disk last made progress on reads, or `None` if no read is in progress. Used to detect a stalled
+    /// disk. A busy disk that still completes reads does not count as stalled, however long its queue is.
     pub(crate) fn unanswered_since(&self) -> Option<Instant> {
         (0 < self.in_progress()).then_some(self.progress_at)
     }
@@ -88,7 +88,8 @@ impl Shard {
         self.device_reads.free.push(id.0);
         self.device_reads.progress_at = now.instant;
         if self.disk.condition() == DiskCondition::Stalled {
-            // Writes that have waited for this read must not be refused.
+            // The disk has responded again, so reassess it first. Otherwise the writes that waited for this read would
+            // be refused.
             self.look_at_disk(now, out);
         }
         let step = self.store.continue_get(&mut get, pages);

@@ -22,7 +22,7 @@ pub struct DiskLook {
 }
 
 impl Shard {
-    /// Records the observed state of the file system and reassesses the disk.
+    /// Records the result of a file system check, such as the free space, and reassesses the disk's health.
     pub(crate) fn take_look(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
         self.room = look.room;
         self.disk.probing(look.looking_for.map(|age| since_start(now).saturating_sub(age)));

@@ -16,8 +16,8 @@ const ENDS_MICROS: [u64; 29] = [
 ];
 const BUCKETS: usize = ENDS_MICROS.len() + 1;
 
-/// Lookup table from each power of two, in nanoseconds, to the first bucket that can hold such a duration. Finding the
-/// exact bucket then takes one or two comparisons.
+/// Lookup table that speeds up finding a duration's bucket. Entry `i` is the first bucket that can hold 2^i
+/// nanoseconds. Finding the exact bucket from there takes one or two comparisons.
 const FIRST_BUCKET: [u8; 64] = {
     let mut first = [0; 64];
     let mut power = 1;

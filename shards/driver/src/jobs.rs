@@ -29,8 +29,8 @@ pub struct JobStart {
     pub lineage: u64,
     /// The log sequence number up to which the sorted store durably holds all records.
     pub upto: Lsn,
-    /// An upper bound on the timestamps that the shard's hybrid logical clock has issued. Log records store such
-    /// bounds, and this is the largest one in the records up to `upto`.
+    /// An upper bound on the timestamps that the shard's hybrid logical clock has issued. It is the largest such bound
+    /// stored in the log up to the sequence number `upto`.
     pub hlc_bound: u64,
     /// The data that the shard has lost and not recovered.
     pub wounds: Wounds,
@@ -68,11 +68,12 @@ impl fmt::Debug for ShardJob {
 /// The background jobs that wait to start, and the shard state to pass to them.
 #[derive(Debug)]
 pub(crate) struct Jobs {
-    /// The waiting jobs, each with the LSN that the sorted store must reach first.
+    /// The background jobs that have not started. Each waits until checkpoints have flushed the log up to its sequence
+    /// number.
     waiting: VecDeque<(Lsn, ShardJob)>,
     refused: VecDeque<StoreJob>,
-    /// The shard state to pass to the next background job. Its `wounds` field (the ranges with lost data) is set only
-    /// when the job starts.
+    /// The shard state to pass to the next background job. Its list of lost data (`wounds`) is filled in only when the
+    /// job starts.
     start: JobStart,
 }
 
@@ -83,12 +84,12 @@ impl Jobs {
         Jobs { waiting: VecDeque::new(), refused: VecDeque::new(), start }
     }
 
-    /// True if a job waits for another checkpoint.
+    /// True if a waiting job cannot start until the memtable is flushed by another checkpoint.
     pub(crate) fn want_checkpoint(&self) -> bool {
         self.waiting.iter().any(|(upto, _)| self.start.upto < *upto)
     }
 
-    /// Records that the checkpoint of `table` is in the sorted store and in the manifest.
+    /// Records that the memtable `table` has been flushed to the sorted store, and that the manifest says so.
     pub(crate) fn checkpointed(&mut self, table: &FrozenMemtable) {
         self.start.upto = table.last_lsn();
         self.start.hlc_bound = self.start.hlc_bound.max(table.hlc_bound());
@@ -100,7 +101,8 @@ impl Jobs {
         self.refused.push_back(job);
     }
 
-    /// Begins all jobs that are ready and drops the cancelled ones.
+    /// Starts the background jobs that are ready, and drops the cancelled ones. Also sends the queued jobs for the
+    /// store thread.
     pub(crate) fn begin(&mut self, wounds: &Wounds, out: &mut Outputs) {
         for (needed, job) in core::mem::take(&mut self.waiting) {
             if job.is_cancelled.load(Ordering::Acquire) {
@@ -158,9 +160,8 @@ impl Shard {
         self.handle(now, Event::Damaged { ranges, keys }, out);
     }
 
-    /// Clears the data loss marks (wounds) of ranges that were repaired from other replicas. Lost data that has no
-    /// other copy stays marked. If `votes` is false, the ranges keep a mark that bars this replica from Paxos votes on
-    /// their registers.
+    /// Unmarks the token ranges whose lost data was repaired from other replicas. Data without another replica stays
+    /// marked as lost. If `votes` is false, this replica remains barred from Paxos votes on keys in these ranges.
     pub(crate) fn forget_wounds(&mut self, votes: bool) {
         let view = self.view();
         let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);

@@ -19,7 +19,8 @@ pub enum LogTask {
         /// Whether the write may use the disk space that the log reserves for when the disk is full.
         attempt: Attempt,
     },
-    /// Record in the manifest that the sorted store durably holds `table`, and remove the log segments that are not needed any more.
+    /// Finish a memtable flush: record in the manifest that `table` is durable in the sorted store, and remove obsolete
+    /// log segments.
     FinishCheckpoint {
         table: Arc<FrozenMemtable>,
         /// True if one of the obsolete log segment files may be kept for reuse instead of being deleted.
@@ -27,7 +28,7 @@ pub enum LogTask {
     },
     /// Release some of the log's disk space, because the disk is full.
     GiveRoom {
-        /// Whether the log's reserved disk space may be released, too.
+        /// Whether to also release part of the space that the log preallocates for when the disk is full.
         lends_reserve: bool,
     },
     /// Record the wounds (ranges with lost data) durably in the manifest.
@@ -42,23 +43,23 @@ pub enum LogTask {
 
 #[derive(Debug)]
 pub enum LogDone {
-    /// All records up to `upto` are durable.
+    /// A batch was written: all log records up to the sequence number `upto` are durable.
     Written {
         upto: Lsn,
         /// The size in bytes of the batch of log records that was written.
         bytes: usize,
         attempt: Attempt,
     },
-    /// The disk refused the batch. The failure holds the batch for a retry.
+    /// Writing a batch of log records failed. The `WriteFailure` holds the batch for a retry.
     Refused(WriteFailure, Attempt),
     /// The checkpoint is recorded in the manifest.
     CheckpointFinished(Arc<FrozenMemtable>),
     /// The manifest could not be written, so the checkpoint is not finished.
     CheckpointRefused { table: Arc<FrozenMemtable>, error: StorageError },
-    /// The result of recording data losses in the manifest. On success, it holds the recorded losses (wounds) and the
-    /// new value of [`Manifest::wounds_noted`].
+    /// The result of recording data losses in the manifest. On success, it holds the recorded losses and the new value
+    /// of the counter [`Manifest::wounds_noted`].
     WoundsNoted(Result<(Wounds, u64), StorageError>),
-    /// The result of freeing log space: true if some of the reserved space was released.
+    /// The result of freeing log space on a full disk: true if the log's preallocated reserve has shrunk.
     RoomGiven(Result<bool, StorageError>),
     /// The result of allocating the log's reserve: true if it exists, false if the disk has no space for it.
     Refilled(Result<bool, StorageError>),

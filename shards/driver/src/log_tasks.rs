@@ -1,15 +1,16 @@
-//! Chooses the next task for the log's writer and handles its results.
+//! Schedules the operations of the write-ahead log's writer, and handles their results.
 //!
-//! The writer is busy while it writes records, records a checkpoint or a data loss (wound) in the manifest, or reserves
-//! disk space. A stopping shard seals the log, which records its end, and then stops the store thread.
+//! The writer does one thing at a time: it appends a batch of records, updates the manifest, or reserves disk space.
+//! The manifest is updated after a checkpoint or a data loss ("wounds" in the diagram). A stopping shard seals the log
+//! by recording where it ends, and then stops the store thread.
 //!
 //! ```text
 //! idle ──records, an applied checkpoint, wounds, a reserve to refill──► busy ──done──► idle
 //!   ╰──stopping, and everything is durable (or the disk has refused for 3 s)──► sealed ──► the store thread ends ──► ended
 //! ```
-//! Records that arrive while a batch is being written form the next batch (group commit): an idle shard commits each
-//! record immediately, and a busy one commits hundreds together. After a batch all other tasks take precedence, so that
-//! a shard under load still finishes checkpoints.
+//! Records that arrive while a batch is being written form the next batch (group commit). So an idle shard commits each
+//! record immediately, and a busy one commits hundreds together. After a batch all other operations take precedence, so
+//! that a shard under load still finishes checkpoints.
 
 use core::time::Duration;
 
@@ -31,15 +32,15 @@ pub(crate) struct LogState {
     pub(crate) written_at: Instant,
     /// A batch that the disk has refused, kept until it is retried.
     held: Option<Batch>,
-    /// True once the shard has tried to allocate the log's reserved disk space. The shard can serve without that
-    /// reserve, which is only needed when the disk is full.
+    /// True once the shard has tried to preallocate the log's emergency disk space. The shard serves even if that
+    /// failed, because the space is needed only when the disk is full.
     has_looked_for_reserve: bool,
-    /// True if the disk is full and the log must free space for deletes.
+    /// True if the disk is full and the log should release some space, so that deletes can still be written.
     pub(crate) gives_room: bool,
     /// True if the set of wounds (ranges with lost data) has changes that are not yet recorded durably.
     pub(crate) owes_wounds: bool,
-    /// True if a newly found data loss is not yet recorded durably. Until it is, the damaged object must not be
-    /// overwritten, because after a crash it would be the only evidence of the loss.
+    /// True if a newly found data loss is not yet recorded durably. Until then the damaged object must not be
+    /// overwritten: after a crash, it would be the only evidence of the loss.
     pub(crate) has_unrecorded_loss: bool,
     note_not_before: Instant,
     stopping_since: Option<Instant>,
@@ -49,12 +50,12 @@ pub(crate) struct LogState {
     end: End,
 }
 
-/// Progress of a stopping shard.
+/// How far the shutdown of a shard's log and store thread has progressed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum End {
     #[default]
     No,
-    /// The log takes no more records; the store thread has yet to be sent the stop command.
+    /// The log is closed for new records. The store thread has not been told to stop yet.
     Sealed { is_durable: bool },
     /// The store thread has been sent the stop command.
     Told { is_durable: bool },
@@ -109,8 +110,8 @@ impl Shard {
         Some(LogTask::NoteWounds(self.store.wounds().clone()))
     }
 
-    /// Returns the log writer's operation that records a checkpoint in the manifest, if the sorted store has finished
-    /// writing one. Pending data losses (wounds) must be recorded first.
+    /// Returns the operation that records a finished checkpoint (memtable flush) in the manifest, if there is one.
+    /// Returns `None` while data losses are waiting to be recorded, because they must come first.
     fn next_finish(&mut self, now: Now) -> Option<LogTask> {
         let is_ready = !self.log.owes_wounds && self.disk.may_try(since_start(now));
         let table = self.checkpoint.applied.take_if(|_| is_ready)?;
@@ -138,7 +139,8 @@ impl Shard {
         Some(LogTask::RefillReserve)
     }
 
-    /// Seals the log of a stopping shard once everything is durable. If the disk keeps refusing, gives up after [`STOP_TRIES_FOR`].
+    /// During shutdown, returns the operation that records the end of the log, once all records are durable. If disk
+    /// writes keep failing, gives up after [`STOP_TRIES_FOR`].
     fn next_seal(&mut self, now: Now) -> Option<LogTask> {
         if self.phase != ShardPhase::Stopping {
             return None;
@@ -177,9 +179,9 @@ impl Shard {
         }
     }
 
-    /// Returns `None` until the shard has finished stopping, and then whether the stop was clean. A stop is clean if
-    /// everything appended is durable and nothing was lost. Only then may the node keep its incarnation number, which
-    /// is part of its version IDs, after a restart.
+    /// Returns whether the shard has stopped cleanly, or `None` if it has not finished stopping. A stop is clean if all
+    /// log records are durable and no data was lost. Only then may the restarted node reuse its incarnation number,
+    /// which is part of its version IDs.
     pub fn ended(&self) -> Option<bool> {
         match self.log.end {
             End::Told { is_durable } if self.cold_reads.has_ended => Some(is_durable && self.core.may_keep_actor()),
@@ -227,7 +229,7 @@ impl Shard {
             }
             LogDone::WoundsNoted(Ok((wounds, count))) => {
                 self.cursor_saver.wounds_noted = count;
-                // The data loss is now recorded, unless more damage was found during the write.
+                // Clear the flag, unless more damage was found while the manifest was being written.
                 self.log.has_unrecorded_loss &= self.log.owes_wounds;
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }

@@ -42,7 +42,7 @@ impl Outgoing {
             self.bytes.shrink_to(KEPT_BYTES_MAX);
             self.taken = 0;
         } else if self.bytes.len() / 2 <= self.taken {
-            // Moves the rest to a buffer of its own size and frees the large one.
+            // Move the unsent bytes to a buffer that just fits them, and free the large one.
             self.bytes = self.bytes.split_off(self.taken);
             self.taken = 0;
         }

@@ -22,9 +22,10 @@ pub enum Output {
     Reply { origin: Origin, reply: DataReply, timings: RequestTimings },
     /// Answer a `CHANGES` request, with [`Clients::answer_changes`](crate::clients::Clients::answer_changes).
     Changes { origin: Origin, outcome: ChangesOutcome },
-    /// Report what each replica of a key holds, or why no replica was asked.
+    /// Deliver the result of a key inspection: what each replica stores for the key, or why the inspection was refused.
     KeyInspected { origin: Origin, outcome: Result<Vec<Holding>, Refusal> },
-    /// Perform an action on the links to other nodes. Never [`LinkAction::Changed`], which goes to the core.
+    /// Perform an action on a connection to another node. The action is never [`LinkAction::Changed`], which the shard
+    /// handles itself.
     Link(LinkAction),
     /// Perform this operation on the log with [`ShardLog::perform`](crate::ShardLog::perform), and pass the result to
     /// [`Shard::log_done`](crate::Shard::log_done). At most one such operation is in progress.
@@ -35,13 +36,15 @@ pub enum Output {
     /// [`Shard::store_answered`](crate::Shard::store_answered). If the thread's queue is full, return the request with
     /// [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),
-    /// Durably replace the node's saved state of the topology consensus, then call [`Shard::kept`](crate::Shard::kept).
-    /// Only the node's first shard emits this output. It emits no second `Keep` before that call.
+    /// Durably save this state of the topology consensus, replacing the old one, then call
+    /// [`Shard::kept`](crate::Shard::kept). Only the node's first shard emits `Keep`, and only one is outstanding at a
+    /// time.
     Keep(Box<DurableState>),
     /// Pass the new topology to all shards of the node, this one included, with [`Shard::adopt`](crate::Shard::adopt).
     /// If the new topology does not list this node as a member, the node must stop.
     Adopt(Box<Topology>),
-    /// The result of [`Shard::request`](crate::Shard::request): the epoch that contains the change, or why it was not made.
+    /// The result of a topology change proposed with [`Shard::request`](crate::Shard::request): the topology version
+    /// that contains the change, or why it was not made.
     Decided { id: u64, outcome: Result<u64, Undecided> },
     /// Pass this call to the node's admin service, and return the answer with
     /// [`Shard::answer_call`](crate::Shard::answer_call). The call comes from another node or from this one.

@@ -1,4 +1,4 @@
-//! The fast path for client gets and peer fetches that can be answered from this shard's memory alone.
+//! The fast path for reads that this shard can answer from its memory alone, whether they come from clients or peers.
 //! [`rondo_protocol::ShardCore`] decides which reads qualify.
 
 use core::sync::atomic::Ordering;
@@ -86,8 +86,8 @@ impl Shard {
         self.expect_all(&[read, replaced]);
     }
 
-    /// Prefetches the objects of these batches into the CPU cache. Batches with a single object are skipped, because
-    /// they gain nothing.
+    /// Prefetches the objects for each batch of keys into the CPU cache. A batch with a single key is skipped, because
+    /// prefetching it gains nothing.
     pub(crate) fn expect_all(&self, all: &[Expected]) {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
             self.store.prefetch(&places[..*count], *purpose);
@@ -97,19 +97,20 @@ impl Shard {
         }
     }
 
-    /// Tries to answer a get from memory. It is meant for gets that another shard has forwarded, and for gets inside a
-    /// batch request. Returns `None` if the protocol core has to serve the request.
+    /// Fast path that answers a get from memory. Used for gets forwarded by another shard, and for gets inside a batch.
+    /// Returns `None` if the request must take the normal path through the protocol core.
     #[inline]
     pub(crate) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
         let DataRequest::Get { key, options } = &request.request else { return None };
-        // Leave a request that has outlasted the client's timeout to the core, which refuses it.
+        // Skip the fast path if the request has already timed out. The protocol core then refuses it.
         if request.arrived + REQUEST_TIMEOUT_DEFAULT <= now.instant {
             return None;
         }
         self.answer_get(now, request.principal, key.borrowed(), *options).map(|answer| answer.reply)
     }
 
-    /// Answers a peer's fetch request from memory. Returns `None` if the core has to serve it.
+    /// Fast path that answers another node's read of `key` from memory. Returns `None` if the read must take the normal
+    /// path through the protocol core.
     pub(crate) fn answer_fetch(
         &mut self,
         now: Now,
@@ -141,8 +142,9 @@ fn digest_of(object: &EncodedObject, kept: Option<CachedChecksums<'_>>) -> u64 {
     digest
 }
 
-/// Returns the object with its cached checksum and digest, if it is in memory and can be served as stored. The inner
-/// `None` means that the key is absent.
+/// Looks `key` up in memory for the fast read path, and returns its object with the cached checksum and digest. The
+/// object is `None` if the key is known to be absent. The whole result is `None` on a memory miss, or if the object
+/// cannot be served unchanged.
 #[inline]
 fn present_copy<'a>(
     store: &'a mut ShardStore,

@@ -98,7 +98,8 @@ impl Shard {
     }
 }
 
-/// Decodes up to [`FETCHED_TOGETHER_MAX`] messages. True if there may be more.
+/// Decodes up to [`FETCHED_TOGETHER_MAX`] messages from `said` into `heard`. Returns true if it stopped at that limit,
+/// so more may follow.
 fn decode_some(
     version: PeerVersion,
     said: &mut BytesMut,

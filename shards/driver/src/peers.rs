@@ -42,8 +42,8 @@ pub struct Introduction {
     /// Identifies this run of the process: the wall-clock time of its start.
     pub life: u64,
     pub client_addr: Option<Arc<str>>,
-    /// This node's peer address, and further addresses where members may be found. If the peer address changes, the
-    /// members are notified.
+    /// The address at which peers reach this node, and further addresses at which to look for other members. The
+    /// members are notified if this node's address changes.
     pub addresses: KnownAddresses,
     pub admin: Option<AdminPort>,
     /// The address of the port for Redis clients, if other machines can reach it.
@@ -51,8 +51,8 @@ pub struct Introduction {
     /// The TLS key that identifies this node's data directory to other nodes. `None` if the node cannot authenticate
     /// with such a key.
     pub key: Option<NodeKey>,
-    /// True if the node has a cluster key (a shared secret). Members whose data directory is not recognised must then
-    /// prove that they know it.
+    /// True if the node has a cluster key (a shared secret). A member with an unrecognised data directory must then
+    /// prove that it knows this key.
     pub has_cluster_key: bool,
     /// True if the node also admits remote clients without a login; see [`Entrance::is_open`].
     pub is_open: bool,
@@ -77,7 +77,7 @@ impl Introduction {
     }
 }
 
-/// The key with which a dialled node must authenticate.
+/// The TLS public key that another node must present when this node connects to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpectedKey {
     /// No key is expected: the members have not agreed on keys, so peer links do not use TLS.
@@ -109,8 +109,8 @@ pub(crate) fn is_loopback(address: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Methods that report events on peer links. The actions that result from an event are deferred to the end of the event
-/// loop turn. This lets the caller learn a new link's handle (ticket) before any action refers to it.
+/// Methods through which the caller reports events on connections to peers. The resulting actions are deferred to the
+/// end of the event-loop iteration. The caller thus learns a new connection's ID before any action refers to it.
 impl Shard {
     /// Registers a link that a peer has opened to this shard, after [`Shard::judge`] has accepted the peer.
     pub fn accept_link(&mut self, now: Now, caller: Caller) -> Ticket {
@@ -165,7 +165,7 @@ impl Shard {
         self.core.view()
     }
 
-    /// Builds the handshake greeting for a peer that has connected to this shard.
+    /// Builds the description of this shard that is sent to a peer during the connection handshake.
     pub fn greeting(&self, now: Now) -> PeerGreeting {
         let Introduction { shards, life, client_addr, .. } = &self.introduction;
         let from = PeerShard { node: self.view().me, shard: self.index };
@@ -178,15 +178,16 @@ impl Shard {
         handshake::hello(self.greeting(Now { instant: at, ..now }), to, self.view(), &self.introduction.cluster)
     }
 
-    /// Returns the key with which shard `to` must authenticate when dialled. Normally this is the key that the members
-    /// have agreed on.
+    /// Returns the TLS key that the peer shard `to` must present when this shard connects to it. Normally this is the
+    /// key recorded in the topology.
     ///
-    /// There is an exception for a node that has been unreachable for some seconds. It may have returned with a new
-    /// data directory and a new key, while too few members are running to agree on that key. Such a node must prove
-    /// that it knows the cluster key instead, unless the cluster is open to any node.
+    /// The exception is a node that has been unreachable for some seconds. It may have returned with a new data
+    /// directory and TLS key, while too few members are up to record that key. Such a node must prove that it knows the
+    /// cluster's shared secret instead, unless the cluster is open to any node.
     pub fn expected_key(&self, to: PeerShard) -> ExpectedKey {
         let Introduction { has_cluster_key, is_open, .. } = self.introduction;
-        // A node that uses only loopback addresses accepts any peer, even if it is not configured as open.
+        // Trust an unknown peer wherever an anonymous client would be admitted. A node with a loopback peer address
+        // need not be configured as open for that.
         let is_trusting = || {
             let address = self.introduction.addresses.own.as_deref();
             let is_local = address.is_none_or(is_loopback);
@@ -194,8 +195,8 @@ impl Shard {
             self.view().access.admit(entrance, None).is_ok()
         };
         match self.view().ring.node(to.node).and_then(|node| node.key) {
-            // The peer has refused a plaintext link, so the members may have agreed on TLS keys while this node was
-            // down.
+            // This node knows no TLS key for the peer, but the peer has refused plaintext. The cluster may have
+            // switched to TLS while this node was down.
             None if self.links.has_refused_plain(to.node) => ExpectedKey::Any,
             None => ExpectedKey::NoTls,
             Some(_) if self.links.is_long_gone(to) && has_cluster_key => ExpectedKey::WithClusterKey,
@@ -213,7 +214,7 @@ impl Shard {
         handshake::judge(hello, credentials, *has_cluster_key, self.view(), cluster)
     }
 
-    /// The answer to a client's `HELLO`, on a connection of this protocol version.
+    /// Builds the reply to a client's `HELLO`. `version` is the connection's protocol version.
     pub fn server_hello(&self, now: Now, version: u8) -> ServerHello {
         ServerHello {
             version,
@@ -235,7 +236,7 @@ impl Shard {
         }
     }
 
-    /// The cluster as reported to clients.
+    /// Returns the cluster topology in the form that is sent to clients.
     pub fn topology(&self) -> TopologyReply {
         let Introduction { shards, client_addr, .. } = &self.introduction;
         let topology = TopologyReply::of_view(self.view(), |node| {

@@ -1,4 +1,5 @@
-//! Detects members that run on copied data directories, and proposes to restore their right to vote on the topology.
+//! Restores the voting rights of members that run on a copy of their data directory. Such members cannot vote on
+//! topology changes until they are readmitted. This module detects them and proposes their readmission.
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
@@ -8,20 +9,21 @@ use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, READMIT_AFTER};
 use crate::output::Outputs;
 use crate::shard::Shard;
 
-/// Tracks the members that have lost their right to vote on the topology because they run on copied data directories.
+/// Tracks the members that run on a copy of their data directory. They cannot vote on topology changes until they are
+/// readmitted.
 #[derive(Debug, Default)]
 pub(crate) struct Readmission {
     looked: Instant,
-    /// When the list of members on copied data directories (`copies`) last changed. The list must be stable before
-    /// those members may vote on the topology again. If two nodes run under one name, one on the original directory and
-    /// one on a copy, the list keeps changing. Neither node then regains its right to vote.
+    /// When `copies`, the list of members on copied data directories, last changed. These members regain their voting
+    /// rights only once the list is stable. If the original and the copy both run under one name, the list keeps
+    /// changing, so neither regains them.
     since: Instant,
     copies: Vec<(u64, u64)>,
 }
 
 impl Shard {
-    /// Proposes to let the members that run on copied data directories vote on the topology again, once the list of
-    /// these members is stable. Call it a few times a second.
+    /// Proposes to restore the voting rights of members that run on a copy of their data directory. Waits until the
+    /// list of such members is stable. Call it a few times a second.
     pub(crate) fn readmit_copies(&mut self, now: Now, out: &mut Outputs) {
         let Some(control) = &mut self.control else { return };
         if now.instant - control.readmission.looked < CONCLUDE_LOOK_INTERVAL {
@@ -41,7 +43,7 @@ impl Shard {
         if copies != control.readmission.copies {
             (control.readmission.copies, control.readmission.since) = (copies, now.instant);
         }
-        // Only keepers (voting members) propose, and each waits longer than the one ranked before it.
+        // Only voting members propose. To avoid collisions, each waits longer than the one ranked before it.
         let Some(rank) = rank.filter(|_| !control.readmission.copies.is_empty()) else { return };
         if control.readmission.since + READMIT_AFTER + CONCLUDE_AFTER * rank as u32 <= now.instant {
             control.readmission.since = now.instant;

@@ -1,4 +1,5 @@
-//! The receive buffer that all connections of one kind share, so that an idle connection needs no buffer of its own.
+//! A receive buffer shared by all client connections, or by all peer connections. An idle connection thus needs no
+//! buffer of its own.
 //!
 //! Decoded messages are slices of the buffer, and keep its memory alive. While some are still in use, new bytes are
 //! appended after them in the same allocation. A few long-running requests therefore pin little memory.
@@ -7,8 +8,8 @@ use bytes::BytesMut;
 
 /// Maximum bytes received in one read.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
-/// Maximum size of an incomplete message that is copied to the front of the shared buffer. Longer ones grow in their
-/// own buffer.
+/// A partly received message up to this size, in bytes, is copied into the shared buffer before the next read. A longer
+/// one is collected in the connection's own buffer.
 const REST_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
@@ -33,9 +34,9 @@ impl ReceiveBuffer {
         &mut self.shared
     }
 
-    /// Adds the newly received bytes to `rest`, a connection's unprocessed input. [`ReceiveBuffer::room`] must have
-    /// been called with the same `rest` before the read. The connection may process `rest` until
-    /// [`ReceiveBuffer::take_back`] is called.
+    /// Appends the newly read bytes to `rest`, a connection's unprocessed input, usually by lending it the shared
+    /// buffer. Before the read, call [`ReceiveBuffer::room`] with the same `rest`. After processing `rest`, call
+    /// [`ReceiveBuffer::take_back`].
     pub fn lend(&mut self, rest: &mut BytesMut) {
         self.is_lent = rest.len() <= REST_BYTES_MAX;
         if self.is_lent {
@@ -45,8 +46,8 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Takes the shared receive buffer back from the connection that was just processed. `rest` holds that connection's
-    /// unprocessed bytes. `has_taken` is true if the connection has processed any bytes.
+    /// Reclaims the shared receive buffer after a connection has processed its input. The connection keeps its
+    /// unprocessed bytes in `rest`. `has_taken` is true if it has consumed any bytes.
     pub fn take_back(&mut self, rest: &mut BytesMut, has_taken: bool) {
         if self.is_lent || has_taken {
             // Copy the remaining bytes, so that they do not pin a large buffer.

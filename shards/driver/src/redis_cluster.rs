@@ -29,9 +29,9 @@ pub struct RedisReach<'a> {
 }
 
 impl RedisReach<'_> {
-    /// Returns the external address of the Redis port as HOST:PORT. If the Redis port and the binary protocol's port
-    /// listen on the same host, the result uses the host advertised to binary clients. Returns `None` if the Redis port
-    /// listens only on loopback while other nodes run on other machines.
+    /// Returns the address at which other machines reach the Redis port, as HOST:PORT. If the Redis port listens on the
+    /// same host as the binary protocol, uses that protocol's advertised host. Returns `None` if the Redis port is
+    /// loopback-only in a cluster that spans several machines.
     pub fn address(self) -> Option<Arc<str>> {
         let RedisReach { redis, listen, advertised, peer } = self;
         let is_elsewhere = |address: &str| is_loopback(address) && !peer.is_some_and(is_loopback);
@@ -84,7 +84,7 @@ impl Shard {
     }
 }
 
-/// True if, for some Redis database, at least half of the keys have enough reachable replicas to be written.
+/// True if enough replicas are reachable to write at least half of the keys of some Redis database.
 ///
 /// Requiring all keys to be writable would be too strict. Two failed nodes in a large cluster would then make every
 /// node appear unavailable to clients.
@@ -116,8 +116,8 @@ fn vnodes(view: &ClusterView) -> impl ExactSizeIterator<Item = VNode> {
     (0..view.ring.bits().count()).map(|vnode| VNode(vnode as u16))
 }
 
-/// Marks nodes as unavailable if a health problem makes them refuse requests, unless that would leave no node
-/// available.
+/// Marks each node as unavailable that refuses requests because of a health problem. Marks none if no available node
+/// would remain.
 fn without_troubled(mut nodes: Vec<(ClusterNode, Troubles)>) -> Vec<ClusterNode> {
     let is_well = |troubles: Troubles| !troubles.iter().any(refuses_requests);
     if nodes.iter().any(|(node, troubles)| node.takes_requests && is_well(*troubles)) {

@@ -1,4 +1,4 @@
-//! Range scans of the store for the core, one page at a time.
+//! Performs the protocol core's range scans over stored objects, one page of results at a time.
 
 use bytes::Bytes;
 use rondo_protocol::Event;

@@ -1,10 +1,10 @@
-//! Decides whether messages to peers are sent at the end of an event loop turn, or delayed to be batched with later
-//! ones.
+//! Decides whether messages to peers are sent at the end of an event-loop iteration, or delayed to be batched with
+//! later ones.
 //!
-//! One socket send costs the kernel as much as the bytes of ten replicated objects do, so batching pays. A write whose
-//! record is waiting for the next batch of the local log cannot become durable locally before that batch starts. So a
-//! busy shard holds the write's replication messages ("copies" below) until then, and sends them together with later
-//! messages. Any one of the four events in the diagram ends the delay.
+//! Batching pays, because the fixed cost of one socket send equals that of sending ten replicated objects. A write
+//! cannot become durable locally before its log batch starts anyway. So a busy shard holds the write's replication
+//! messages ("copies" below) until then, and sends them together with later messages. Any one of the four events in the
+//! diagram ends the delay.
 //!
 //! ```text
 //! copies wait ──the log finishes a task | a tick | any other message | many bytes──► all are sent
@@ -44,8 +44,8 @@ impl SendDelay {
         self.is_due = true;
     }
 
-    /// Returns true if the pending messages must be sent at the end of this event loop turn. `has_backlog` is true if
-    /// records are waiting for the next log batch.
+    /// Returns true if the pending messages to peers must be sent at the end of this event-loop iteration.
+    /// `has_backlog` is true if writes are waiting for the next group commit of the log.
     pub fn take_due(&mut self, has_backlog: bool) -> bool {
         core::mem::take(&mut self.is_due) || !self.is_busy || !has_backlog
     }

@@ -97,7 +97,7 @@ pub struct Shard {
     /// Reusable buffer for the decoded messages of a peer.
     pub(crate) heard: Vec<(Stamp, PeerMessage)>,
     pub(crate) links_looked: Instant,
-    /// Decisions of [`Links`] that are not performed yet.
+    /// Pending actions on the connections to peers, as decided by [`Links`].
     pub(crate) link_actions: Vec<LinkAction>,
     /// The node's control plane (gossip and topology agreement); `None` on all shards but the first.
     pub(crate) control: Option<Control>,
@@ -120,7 +120,7 @@ pub struct ShardParts {
     pub introduction: Introduction,
     pub actor: ActorId,
     pub view: Arc<ClusterView>,
-    /// The saved state of the topology agreement, for the first shard of the node.
+    /// The persisted state of the topology consensus. Only the node's first shard receives it.
     pub durable_state: Option<DurableState>,
     pub recovered: Recovered,
     /// The shard's directory, which is passed to background jobs.
@@ -145,9 +145,9 @@ pub struct StoreCounters {
     pub wal_syncs: u64,
     /// Bytes appended to the log.
     pub wal_bytes: u64,
-    /// Batches that the disk refused; each is kept and tried again.
+    /// The number of failed log batch writes. A failed batch is kept and retried.
     pub wal_refusals: u64,
-    /// Changes of the disk's condition.
+    /// The number of times that the disk's health state has changed, for example to full or stalled.
     pub disk_changes: u64,
     /// Failures of the sorted store, each followed by an attempt to reopen it.
     pub store_failures: u64,
@@ -236,9 +236,9 @@ impl Shard {
 
     /// Passes an event to the protocol core.
     ///
-    /// Once the log is sealed for shutdown, only requests are passed on, and the core refuses them. All other events
-    /// are dropped. Otherwise a late write would be lost, and after a restart its unique version ID (dot) could be
-    /// assigned to another version.
+    /// Once the log is closed for shutdown, only client requests are passed on, and the core refuses them. All other
+    /// events are dropped, because they could cause a write that is never logged. After a restart, that write's unique
+    /// version ID could be assigned again.
     fn send_to_core(&mut self, now: Now, event: Event) {
         debug_assert!(
             !matches!(&event, Event::Durable { upto } if self.store.committed_lsn() < *upto),
@@ -249,8 +249,8 @@ impl Shard {
         }
     }
 
-    /// Passes a peer's message to the protocol core. `known` may supply the stored state of the message's key, which
-    /// saves a lookup; see [`ShardCore::on_message`].
+    /// Passes a peer's message to the protocol core. If the caller has already looked up the message's key, it passes
+    /// the result as `known` to save a lookup; see [`ShardCore::on_message`].
     pub(crate) fn send_message_to_core(
         &mut self,
         now: Now,
@@ -332,7 +332,8 @@ impl Shard {
         &self.store
     }
 
-    /// Resizes the object cache; see [`ShardStore::resize_cache`].
+    /// Resizes the object cache by one step towards `bytes_max`. Returns true if further steps are needed; see
+    /// [`ShardStore::resize_cache`].
     pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
         self.store.resize_cache(bytes_max)
     }
@@ -351,8 +352,8 @@ impl Shard {
         self.appends.as_mut().map(core::mem::take).unwrap_or_default()
     }
 
-    /// Returns the newest object of a key, for use while no operation is in progress. `sorted` is called to read the
-    /// object from the sorted store if it is not in memory.
+    /// Returns the current object stored under `key`. Use it only while no operation is in progress. If the key is not
+    /// in memory, calls `sorted` to read it from disk.
     pub fn look_up(&mut self, key: &ObjectKey, sorted: impl Fn(u128, &[u8]) -> Option<Bytes>) -> Option<EncodedObject> {
         let found = match self.store.lookup(key.token().0, key.routed()) {
             Some(ReadResult::Object { object, .. }) => Some(object),
@@ -363,7 +364,8 @@ impl Shard {
         Some(object).filter(|object| !object.purge_at().is_some_and(|purge_at| self.view().is_gone(purge_at)))
     }
 
-    /// Makes the core refuse writes while the log or a checkpoint cannot keep up.
+    /// Tells the protocol core when overload begins or ends. The core refuses writes while the log or a memtable flush
+    /// cannot keep up.
     fn notify_overload(&mut self, now: Now, out: &mut Outputs) {
         let is_overloaded = self.store.is_overloaded();
         if is_overloaded != self.has_told_overload {
@@ -372,7 +374,7 @@ impl Shard {
         }
     }
 
-    /// Performs all pending effects and those that follow from them.
+    /// Performs all actions (effects) that the protocol core has requested. Repeats until they cause no further ones.
     pub(crate) fn perform_all(&mut self, now: Now, out: &mut Outputs) {
         loop {
             let mut effects = core::mem::take(&mut self.effects);
@@ -444,8 +446,8 @@ impl Shard {
         }
     }
 
-    /// Converts the result of an in-memory lookup into a load result for the core. Returns `None` if the key must be
-    /// read from the sorted store.
+    /// Converts the result of an in-memory lookup to the protocol core's `LoadResult`. Returns `None` if the key must
+    /// be read from disk.
     pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<ReadResult>) -> Option<LoadResult> {
         Some(match found {
             Some(ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true })

@@ -1,4 +1,5 @@
-//! The shard's role in tombstone sweeps, which remove deleted objects; see [`rondo_protocol::topology::sweeps`].
+//! The shard's part in tombstone sweeps, the cluster-wide purges of deleted objects; see
+//! [`rondo_protocol::topology::sweeps`].
 
 use core::time::Duration;
 
@@ -12,9 +13,9 @@ use crate::output::Outputs;
 use crate::shard::Shard;
 
 impl Shard {
-    /// Returns the members that block a due tombstone sweep, each with the time since the sweep became due. A member
-    /// blocks it while it is unreachable or has not compared all its data with the other replicas. Empty on all shards
-    /// but the first.
+    /// Returns the members that delay a due tombstone purge (sweep), each with how long the purge has been due. A
+    /// member delays it while unreachable, or until it has compared all its data with the other replicas. Only the
+    /// node's first shard knows this; the others return an empty list.
     pub fn sweep_blockers(&self, now: Now) -> Vec<(&str, Duration)> {
         let Some((control, since)) =
             self.control.as_ref().and_then(|control| Some((control, control.sweep_due_since?)))
@@ -27,8 +28,8 @@ impl Shard {
         };
         let away: Vec<NodeId> = self.members(now).filter(is_away).map(|member| member.node).collect();
         let is_unsettled = |node| control.gossip.said_by(node).is_none_or(|said| said.settled != epoch);
-        // If any member is unreachable, name only those members, because the others cannot finish comparing their data
-        // until they return.
+        // If some members are unreachable, report only those. The reachable members are not at fault: they cannot
+        // finish comparing their data until the others return.
         let blocks = |member: &&Member| match away.is_empty() {
             true => is_unsettled(member.id()),
             false => away.contains(&member.id()),
@@ -43,7 +44,7 @@ impl Shard {
         self.store.dead_objects(horizon) + self.maintenance_report().sizes.store.dead_objects
     }
 
-    /// Tells the sorted store the timestamp up to which it may purge tombstones.
+    /// Passes the purge horizon to the sorted store. The store may purge tombstones up to that timestamp.
     pub(crate) fn notify_horizon(&mut self) {
         let horizon = self.view().sweeps.horizon.time.0;
         if horizon != 0 {
@@ -52,12 +53,12 @@ impl Shard {
         }
     }
 
-    /// Checks, after a change of the cluster view, whether this node runs on an outdated copy of its data directory.
-    /// `before` describes the tombstone sweeps (cluster-wide purges of deleted objects) that the previous view knew.
+    /// Checks whether this node runs on an outdated copy of its data directory. Called after a topology change.
+    /// `before` is the previous topology's record of tombstone sweeps (cluster-wide purges of deleted objects).
     ///
-    /// A sweep needs the participation of all members. If this node did not know the cluster's second-to-last sweep,
-    /// its directory must therefore be an old copy. That copy may hold objects that were deleted since, so the node
-    /// fetches all data again from the other replicas.
+    /// Every member must take part in a sweep. So if this node has missed the second-to-last sweep, its directory must
+    /// be an old copy. That copy may hold objects that were deleted since, so the node fetches all data again from the
+    /// other replicas.
     pub(crate) fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
         let known = self.view().sweeps;
         if known.horizon != before.horizon {

@@ -1,4 +1,4 @@
-//! Collects a shard's health problems (troubles) from the core, the disk and the store.
+//! Collects a shard's health problems from the protocol core, the disk and the storage engine.
 
 use rondo_protocol::now::Now;
 use rondo_protocol::trouble::{Trouble, Troubles};
@@ -17,7 +17,8 @@ impl Shard {
         };
         let store = self.store_trouble().map(|_| Trouble::StoreDown);
         let backlog = self.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
-        // The core reports a hung disk as failing, so prefer the more precise disk condition.
+        // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
+        // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
         core.filter(is_told).chain(disk).chain(store).chain(backlog).collect()
     }

@@ -12,7 +12,7 @@ use crate::meter::Meter;
 /// Redis commands that return a value for each argument, even for duplicates, so that their replies can be very large.
 const REPEATING: [&[u8]; 3] = [b"MGET", b"HMGET", b"HGETDEL"];
 
-/// Carries out a command of the script. Returns the reply, which may be an error.
+/// Executes a Redis command that the script has issued. Returns the reply, which may be an error.
 pub(crate) fn call(lua: &Lua, arguments: &MultiValue, key: &mut ScriptKey, meter: &Meter) -> mlua::Result<Value> {
     let mut reply = Vec::new();
     let held = key.state.value.as_ref().map_or(0, |value| value.len());
@@ -44,7 +44,8 @@ fn words_of(lua: &Lua, arguments: &MultiValue) -> Result<Vec<Vec<u8>>, String> {
     arguments.iter().map(word).collect()
 }
 
-/// Returns the maximum number of copies of the key's value that the reply to this command can contain.
+/// Returns how many times the key's value can appear in the reply to the command `words`. For example, `MGET k k`
+/// returns it twice.
 fn copies_in_reply(words: &[Vec<u8>]) -> usize {
     let Some((name, arguments)) = words.split_first() else { return 1 };
     if !REPEATING.iter().any(|repeating| name.eq_ignore_ascii_case(repeating)) {

@@ -28,8 +28,8 @@ pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8], meter: &Meter) -> mlua::R
         b'*' => {
             let (list, mut rest) = (lua.create_table()?, rest);
             for index in 1..=number() {
-                // Check the script's budget for each item: Lua hashes only some bytes of a string, so creating one may
-                // compare it with all existing strings.
+                // Check the script's time limit for each item, because creating a string can be slow. Lua hashes only
+                // part of a string, so it may have to compare it with all existing ones.
                 meter.check(0)?;
                 let (item, after) = value_of(lua, rest, meter)?;
                 list.raw_set(index, item)?;

@@ -77,7 +77,7 @@ impl Interpreter {
         out
     }
 
-    /// Runs the commands of a transaction. On failure, the error names the limit that was exceeded.
+    /// Runs the commands of a transaction. Fails only if a limit is exceeded; the error names that limit.
     fn run_all(
         &mut self,
         commands: &[Queued],

@@ -12,12 +12,12 @@ pub const SCRIPTS_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const MACHINES_MAX: usize = 64;
 /// Maximum Lua instructions per script run, excluding the sandbox's own code.
 pub const INSTRUCTIONS_MAX: u32 = 100_000;
-/// Number of Lua instructions between two checks of a script's limits. The number is small because a single comparison
-/// of long strings can take 10 ms. It is prime so that, over many iterations of a loop, the checks fall on different
-/// instructions and reach all of them.
+/// Number of Lua instructions between two checks of a script's limits. It is small because a single comparison of long
+/// strings can take 10 ms. It is prime so that the checks do not always hit the same instruction of a loop, but reach
+/// each in turn.
 pub const INSTRUCTIONS_UNCHECKED: u32 = 17;
-/// Number of elements that Lua's `table.insert` and `table.remove` may move without a check for holes (`nil` entries).
-/// A longer move is refused if the list has holes, because each hole can make Lua rebuild the table.
+/// Lua's `table.insert` and `table.remove` may shift up to this many elements unchecked. A longer shift is refused if
+/// the list has `nil` holes, because each hole can make Lua rebuild the table.
 pub const MOVES_UNCHECKED: usize = 256;
 /// Maximum CPU time per script run, for scripts with few but slow instructions.
 pub const CPU_TIME_MAX: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! A compiled script with the interpreter state in which it runs.
+//! A compiled script, together with the Lua state in which it runs.
 
 use core::cell::RefCell;
 use std::rc::Rc;
@@ -27,7 +27,7 @@ pub(crate) struct Machine {
     hash: Hash,
     is_read_only: bool,
     run: Rc<Run>,
-    /// The variables that the script sees.
+    /// The script's global variables.
     globals: Table,
     script: Function,
     /// The Lua function that calls the script, with [`Run::note_error`] as its error handler.
@@ -40,7 +40,7 @@ pub(crate) struct Machine {
 struct Run {
     key: RefCell<ScriptKey>,
     meter: Rc<Meter>,
-    /// The error that has ended the run, if any.
+    /// The error that has aborted the script, if any.
     error: RefCell<Option<String>>,
 }
 
@@ -168,8 +168,8 @@ fn is_in_script(place: &Debug<'_>) -> bool {
     place.source().source.as_deref() == Some(CHUNK)
 }
 
-/// Strips the sandbox's line prefix, which means nothing to a user, from an error message. `None` if there is no such
-/// prefix.
+/// Removes the prefix `sandbox:LINE: ` from an error message, because that location means nothing to a user. Returns
+/// `None` if there is no such prefix.
 fn without_sandbox_line(message: &str) -> Option<&str> {
     Some(message.strip_prefix("sandbox:")?.split_once(": ")?.1)
 }

@@ -12,10 +12,10 @@ use crate::limits::{CPU_TIME_MAX, INSTRUCTIONS_MAX};
 #[derive(Debug)]
 pub(crate) struct Meter {
     instructions: Cell<u32>,
-    /// CPU time of the thread at the beginning of the run.
+    /// The thread's CPU time when the script started.
     began: Cell<Duration>,
-    /// The earliest wall-clock time at which the script can reach its CPU time limit. Until then the CPU time is not
-    /// read, because that takes a system call.
+    /// The earliest instant at which the script could reach its CPU time limit. Until then, checks skip the system call
+    /// that reads the CPU time.
     safe_until: Cell<Instant>,
     is_over: Cell<bool>,
 }
@@ -35,7 +35,8 @@ impl Meter {
         self.is_over.set(false);
     }
 
-    /// Counts `instructions`, and fails if the run has reached a limit.
+    /// Adds `instructions` to the script's count. Fails if the script has reached its instruction limit or its CPU time
+    /// limit.
     pub(crate) fn check(&self, instructions: u32) -> mlua::Result<()> {
         self.instructions.set(self.instructions.get().saturating_add(instructions));
         let limit = if INSTRUCTIONS_MAX <= self.instructions.get() {

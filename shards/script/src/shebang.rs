@@ -1,7 +1,7 @@
 //! Parses the optional shebang line of a script, such as `#!lua flags=no-writes`.
 
-/// The shebang flags that Redis defines. Only `no-writes` has an effect here, because a script always has one key and
-/// is aborted when it runs out of memory.
+/// The shebang flags that Redis defines. Only `no-writes` has an effect in rondo. The others do not apply, because a
+/// script always has one key and is aborted when it runs out of memory.
 const FLAGS: [&str; 5] = ["allow-cross-slot-keys", "allow-oom", "allow-stale", "no-cluster", "no-writes"];
 
 /// A script's source with its shebang line, if any, parsed and removed.

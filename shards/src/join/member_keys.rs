@@ -1,7 +1,7 @@
-//! Discovers the members' TLS keys in a cluster whose topology has none, because an older version founded it.
+//! Discovers the members' TLS keys in a cluster that an older version created without them.
 //!
-//! Each key is taken from a TLS handshake with the member's peer address. This trusts the network no more than the
-//! cluster already does without TLS.
+//! Each key is taken from a TLS handshake with the member's peer address. This trusts the network, but the cluster
+//! already does that while it runs without TLS.
 
 use std::thread;
 
@@ -15,10 +15,11 @@ use crate::node::Node;
 use crate::security::tls::{NodeTls, peer_key};
 
 impl Node {
-    /// Fetches the data directory id and TLS key of each member that has no key in `topology`.
+    /// Returns the data directory ID and TLS key of each member that has no key in `topology`. The keys are fetched
+    /// from the members.
     ///
     /// # Errors
-    /// A message that names the first member that cannot authenticate with a key, and the remedy.
+    /// A member cannot present a TLS key. The message names the first such member, and the remedy.
     pub fn member_keys(&self, topology: &Topology) -> Result<Vec<(u64, NodeKey)>, String> {
         let unknown: Vec<&Member> = topology.members.iter().filter(|member| member.key.is_none()).collect();
         let ask = |member: &Member| match member.id() == self.local.node {

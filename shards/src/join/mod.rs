@@ -39,8 +39,8 @@ use crate::security::tls::NodeTls;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 
-/// An operator's command that tells a waiting node to found a cluster with its seed nodes. The command consists only of
-/// the reply channel, on which the operator receives the new topology or an error message.
+/// An operator's command to create a new cluster from a waiting node and its seed nodes. The command is just a reply
+/// channel, which receives the new topology or an error message.
 pub type FoundingOrder = Sender<Result<Topology, String>>;
 
 /// The result of joining or founding a cluster.
@@ -92,7 +92,7 @@ pub(crate) fn enter(
     })
 }
 
-/// The first topology of a cluster with these members.
+/// Builds the initial topology of a new cluster with these members.
 fn found(config: &NodeConfig, cluster_id: Option<u64>, members: Vec<Member>) -> Result<Topology, String> {
     let cluster = (cluster_id.unwrap_or_default(), config.cluster.as_str());
     let access = if config.cluster_keys.is_some() { Access::closed() } else { Access::default() };
@@ -105,7 +105,7 @@ fn founding_bits(config: &NodeConfig, members: &[Member]) -> VNodeBits {
     if !config.may_raise_vnode_bits {
         return config.vnode_bits;
     }
-    // A directory restored from a backup keeps its virtual nodes.
+    // A data directory restored from a backup keeps its number of virtual nodes.
     let restored = Identity::read(&config.data).ok().and_then(|identity| VNodeBits::new(identity.vnode_bits));
     restored.unwrap_or_else(|| {
         let nodes: Vec<_> = members.iter().map(|member| RingNode::new(&member.name, &member.rack)).collect();
@@ -119,7 +119,8 @@ pub(crate) fn draw() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 
-/// Polls the seed nodes in `join` until one admits this node, or an operator's command founds a cluster.
+/// Polls the seed nodes until one admits this node to its cluster, or until an operator's command creates a new
+/// cluster.
 fn wait(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,
@@ -154,8 +155,8 @@ fn wait(
                     return Ok((topology, None));
                 }
                 JoinAnswer::Waits(_) | JoinAnswer::Rejected(PeerReject { reason: RejectReason::NotYet, .. }) => {}
-                // Keep trying for a while: if this node has just lost its disk, the members consider its name in use
-                // until they notice that the old process is gone.
+                // Retry for a while, because the name may be held by this node's own previous process, which lost its
+                // disk. The members free the name once they notice that the process is gone.
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NameTaken, message })
                     if began.elapsed() < NAME_FREE_WITHIN =>
                 {
@@ -186,7 +187,8 @@ fn wait(
     }
 }
 
-/// Founds a cluster of this node and all its seed nodes. Fails if any of them may already be a member of a cluster.
+/// Creates a new cluster that consists of this node and all its seed nodes. Fails if any of them may already belong to
+/// a cluster.
 fn found_with(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,

@@ -1,9 +1,8 @@
-//! How a member rejoins with a different data directory: either the old directory was lost, or the new one is a copy of
-//! it.
+//! How a member rejoins with a different data directory: an empty one after a disk loss, or a copy of the old one.
 //!
 //! The old directory stored the member's votes in the topology consensus, and these may be lost. The new directory
-//! therefore counts as a different voter with no earlier votes. The node announces the new directory once it is
-//! serving. It cannot vote until the members have agreed on that directory.
+//! therefore counts as a different voter with no earlier votes. Once the node is serving, it announces the new
+//! directory. It cannot vote until the members have recorded that directory in the topology.
 
 use std::thread;
 use std::time::Instant;
@@ -19,9 +18,9 @@ use crate::node::start_error::{StartError, contradiction};
 use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 
-/// Returns the topology with which a member starts on a new data directory: the latest one that other members know, or
-/// else `known`. `disk` is the id of the new directory. `former` is the id of the directory that it was copied from, or
-/// 0 if it is not a copy.
+/// Returns the topology with which a member starts on a new data directory. This is the newest one that other members
+/// report, or else `known`. `disk` is the new directory's ID. If the directory is a copy, `former` is the original's
+/// ID, and otherwise 0.
 pub(crate) fn rejoin_with_new_disk(
     config: &NodeConfig,
     (disk, former): (u64, u64),
@@ -71,8 +70,8 @@ pub(crate) fn rejoin_with_new_disk(
             }
             Some(_) => {}
             None if is_to_wait => {}
-            // This node is the only voter, and every node that could know its earlier decisions has answered, so it can
-            // amend the topology alone.
+            // This node is the only voter, so it can change the topology alone. That is safe here, because every node
+            // that could know its earlier decisions has answered.
             None if decides_alone && (told == join.len() || others == 1 && 0 < told) => {
                 let next = known.amended(&TopologyChange::Join(own));
                 return next.map_err(|error| contradiction(error.to_string()));

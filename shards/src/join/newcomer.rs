@@ -122,10 +122,10 @@ impl Newcomer<'_> {
         Ok(answer)
     }
 
-    /// Sends the join request over TLS, so that this node learns the other node's public key. `attempt` selects the
-    /// cluster key to prove.
+    /// Sends the join request over TLS, so that this node learns the other node's public key. `attempt` selects which
+    /// cluster key (shared secret) to authenticate with.
     ///
-    /// A node of a version without TLS closes the connection or answers in plaintext. The request is then repeated in
+    /// An older node without TLS closes the connection or answers in plaintext. The request is then repeated in
     /// plaintext, unless this node has a cluster key.
     fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
         let error = match self.try_tls(address, attempt)? {
@@ -144,8 +144,9 @@ impl Newcomer<'_> {
         if matches!(plain, JoinAnswer::Admitted(_)) {
             return Ok(plain);
         }
-        // A node with TLS also closes connections while it starts. Once it runs, it rejects a plaintext request for
-        // good. So the plaintext answer counts only if TLS fails again.
+        // Try TLS once more, and use the plaintext answer only if that fails too. The first attempt may have failed
+        // only because the other node was starting. Once running, that node would permanently reject a plaintext
+        // request.
         Ok(match self.try_tls(address, attempt)? {
             TlsAttempt::Answered(answer) => *answer,
             TlsAttempt::NoHandshake(_) => plain,
@@ -193,7 +194,8 @@ impl Newcomer<'_> {
     }
 }
 
-/// The rejection for a node that has not proved knowledge of the cluster key, and so may belong to another cluster.
+/// Builds the rejection for a node that has not proved that it knows the cluster key (the shared secret). Such a node
+/// may belong to another cluster.
 fn lacks_cluster_key(remedy: &str) -> JoinAnswer {
     let message = format!("it has not proved that it knows the cluster key; {remedy}");
     JoinAnswer::Rejected(PeerReject { reason: RejectReason::NoClusterKey, message })

@@ -83,8 +83,8 @@ impl Channel {
             }
             match ready!(stream.poll_read(cx, &mut received))? {
                 0 => return Poll::Ready(Err(ErrorKind::UnexpectedEof.into())),
-                // Discard the plaintext output, which is empty: the peer sends no application data before it has
-                // received our first message.
+                // The output buffer is a dummy: the peer sends no application data before it has received this node's
+                // first message.
                 count => tls.open(&received[..count], &mut BytesMut::new())?,
             };
         }
@@ -141,8 +141,8 @@ impl Channel {
                 Channel::Tls(tls) => {
                     let is_greeting = tls.connection.is_handshaking();
                     match tls.open(sealed, buffer) {
-                        // Acknowledge the end of the handshake immediately. Because of Nagle's algorithm, many clients
-                        // hold their first request until this ACK, which the kernel would delay by 40 ms.
+                        // Send the TCP ACK for the end of the handshake immediately; the kernel would delay it by 40
+                        // ms. Many clients hold back their first request until this ACK (Nagle's algorithm).
                         Ok(0) if is_greeting && !tls.connection.is_handshaking() => stream.confirm(),
                         Ok(0) => {}
                         Ok(opened) => return Poll::Ready(Ok(opened)),
@@ -184,8 +184,8 @@ impl Channel {
         ready!(tls.poll_send(stream, cx))?;
         let taken = tls.seal(bytes)?;
         let _ = tls.poll_send(stream, cx)?;
-        // Until the handshake is complete, rustls buffers only a limited amount of plaintext. If it took none, the task
-        // is woken when more handshake bytes arrive.
+        // During the handshake, rustls buffers only a limited amount of plaintext and may accept none. Returning
+        // `Pending` is then safe, because the next handshake bytes wake the task.
         if taken == 0 { Poll::Pending } else { Poll::Ready(Ok(taken)) }
     }
 
@@ -202,7 +202,7 @@ impl Channel {
         matches!(self, Channel::Tls(tls) if tls.connection.wants_write())
     }
 
-    /// Sends the TLS close notification, as far as the kernel accepts it.
+    /// Sends the TLS `close_notify` alert, on a best-effort basis and without blocking.
     pub(crate) fn close(&mut self, stream: &Stream) {
         if let Channel::Tls(tls) = self {
             tls.connection.send_close_notify();

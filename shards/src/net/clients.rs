@@ -74,7 +74,8 @@ impl Reactor {
                 let is_first = self.received == 0;
                 self.received += count;
                 self.clients.take_received(client, self.now.instant);
-                // Never postpone the first input of an event loop turn for batching, because no other input may follow.
+                // Process the first input of an event-loop iteration at once. Holding it back for batching would be
+                // wasted if no other input follows.
                 if is_first || !self.clients.postpone(client, self.now.instant) {
                     self.process_client(client);
                 } else if self.clients.has_many_postponed() {
@@ -123,8 +124,8 @@ impl Reactor {
         self.admit_gathered();
     }
 
-    /// Processes the client requests that were held back in this iteration of the event loop, so that their keys could
-    /// be looked up as one batch.
+    /// Processes the client requests that were held back during this event-loop iteration. They were held back so that
+    /// their keys can be looked up as one batch.
     pub(crate) fn process_postponed(&mut self) {
         while let Some(client) = self.clients.next_postponed(self.now.instant, &self.driver) {
             self.process_client(client);

@@ -1,4 +1,4 @@
-//! Opens links between nodes: dials shards of peers, and accepts the links that peers dial.
+//! Opens connections (links) between nodes, both outgoing and incoming. Each link connects two shards.
 //!
 //! ```text
 //! dial ─► connect ─► PEER_HELLO ──► checked by shard 0 of the peer, accepted by the dialled shard ──► PEER_WELCOME ─► link
@@ -29,7 +29,7 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 /// Read size, in bytes, while waiting for a peer's reply to the link handshake. Most replies are shorter.
 const ANSWER_READ_BYTES: usize = 512;
 
-/// Why a shard could not be dialled.
+/// Why connecting to a shard of another node failed.
 #[derive(Debug, thiserror::Error)]
 enum DialError {
     #[error("no connection: {0}")]
@@ -209,8 +209,8 @@ impl Reactor {
             Ok(_) => malformed("the first message on a connection between nodes must be PEER_HELLO".to_owned()),
             Err(error) => malformed(error.to_string()),
         };
-        // Reaching the wrong node is not an error, because a member tries all known addresses of the peer that it is
-        // looking for.
+        // A peer that meant to reach another node has done nothing wrong: members try every known address when they
+        // look for a node.
         if reject.reason == RejectReason::WrongTarget {
             tracing::info!(message = reject.message, "a peer expected a different member at this address");
         } else {

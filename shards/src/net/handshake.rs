@@ -217,7 +217,7 @@ impl Reactor {
         Some(Source::Arrival(arrival))
     }
 
-    /// Processes the bytes just received on a connection that has not yet identified itself with its first frame.
+    /// Processes newly received bytes on a connection whose first frame, the handshake message, is still outstanding.
     pub(super) fn take_first(&mut self, arrival: Arrival) -> Next {
         let Some(pending) = self.arrivals.all.get_mut(&arrival) else { return Next::End };
         self.arrivals.received.lend(&mut pending.received);
@@ -300,8 +300,8 @@ impl Reactor {
             Ok((descriptor, channel)) => {
                 match self.mesh.hand_over(shard, HandedConnection { descriptor, channel, first, rest }) {
                     Ok(()) => self.counters.connections_handed_over += 1,
-                    // The requested shard's inbox is full, so close the connection without a reply. Serving it on
-                    // another shard would add a hop to every request.
+                    // The requested shard's inbox is full, so the connection is closed without a reply. Serving it on
+                    // another shard instead would add a hop to every request.
                     Err(_closed) => self.counters.connections_refused += 1,
                 }
             }
@@ -352,7 +352,7 @@ impl Reactor {
 }
 
 impl ListenerKind {
-    /// Maximum length of the first frame's body, in bytes.
+    /// Maximum body length, in bytes, of the handshake message that opens a connection on this kind of port.
     fn first_body_bytes_max(self) -> usize {
         match self {
             ListenerKind::Clients => HELLO_BODY_BYTES_MAX,

@@ -26,7 +26,8 @@ pub(crate) enum Port {
     Redis,
 }
 
-/// Accepts connections until the shard drains. A draining node shuts the listener down, which wakes this task.
+/// Accepts connections until the shard begins to shut down. The node then shuts the listener down, which wakes this
+/// task.
 pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Listener) {
     loop {
         let accepted = listener.accept().await;
@@ -41,7 +42,7 @@ pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Li
                 });
                 arrival.into_iter().for_each(|source| spawn_detached(read_loop(reactor.clone(), source)));
             }
-            // The listener was shut down because the node is draining, which this shard has not learned yet.
+            // The node has shut the listener down because it is draining. This shard has not been told yet.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
             Err(error) => {
                 note_failure(&reactor, &error);

@@ -36,8 +36,8 @@ pub(crate) struct Peers {
     /// The last connection error for each peer shard, keyed by the address that was dialled. The empty address is a
     /// special key: it holds the reason why an established link was closed.
     pub(super) troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
-    /// For each peer shard, the number of connection attempts in which the proof of the cluster key (a shared secret)
-    /// failed. A node can have several cluster keys, and this count selects the one to try next.
+    /// For each peer shard, how often authentication with a cluster key (a shared secret) has failed. A node can have
+    /// several cluster keys, and this count selects the one to try next.
     pub(super) failed_proofs: AHashMap<PeerShard, usize>,
 }
 
@@ -76,7 +76,7 @@ impl Peers {
 }
 
 impl Reactor {
-    /// The state of a peer, for the shard's report.
+    /// Returns the state of the peer `node`, for this shard's status report.
     pub(crate) fn report_of(&self, node: NodeId) -> PeerReport {
         let links = self.driver.links();
         let (shards, client_addr) = links.told_by(node).unzip();
@@ -89,7 +89,7 @@ impl Reactor {
         }
     }
 
-    /// The state of all links, for the shard's report.
+    /// Returns the state of each connection to a peer, for this shard's status report.
     pub(crate) fn link_statuses(&self) -> Vec<LinkStatus> {
         let Peers { sockets, troubles, .. } = &self.peers;
         let status = |LinkState { peer, link, is_up, opened, .. }| LinkStatus {

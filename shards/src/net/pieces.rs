@@ -1,4 +1,4 @@
-//! Copies TLS buffers in small chunks.
+//! Copies TLS buffers in small chunks, which can be faster than one large copy.
 //!
 //! For copies larger than 2 KiB, the C library (glibc 2.36) uses the instruction `rep movsb`. On AMD processors it can
 //! take several times as long as a loop, depending on the addresses of the two buffers.
@@ -9,8 +9,7 @@ use std::io::{self, IoSlice, Read};
 use bytes::BytesMut;
 
 const PIECE_BYTES: usize = 2048;
-/// The maximum number of chunks passed to rustls in one vectored write. This many chunks are enough to fill the send
-/// buffer of rustls.
+/// Maximum number of chunks in one vectored write to rustls. It is enough to fill rustls's send buffer.
 const PIECES_MAX: usize = 32;
 
 /// Copies all of `from` to the beginning of `to`.

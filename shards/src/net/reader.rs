@@ -24,7 +24,7 @@ pub(crate) enum Source {
     /// A connection that has not completed its handshake.
     Arrival(Arrival),
     Client(Ticket),
-    /// A link to a shard of another node, dialled by either side.
+    /// A connection to a shard of another node, either incoming or outgoing.
     Link(Ticket),
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum Source {
 #[derive(Debug)]
 pub(crate) enum Next {
     Read,
-    /// The handshake has identified the connection: continue reading it as this client or peer link.
+    /// The handshake is complete. Keep reading the connection as the given `Source`, a client or a peer.
     Become(Source),
     /// The other side has closed its sending side: send the remaining output, then close the socket.
     Finish(Rc<Socket>),
@@ -40,7 +40,7 @@ pub(crate) enum Next {
     End,
 }
 
-/// Reads from a connection and sends to it until it is closed.
+/// The task that serves one connection: it reads input and sends pending output until the connection is closed.
 pub(crate) async fn read_loop(reactor: SharedReactor, mut source: Source) {
     loop {
         match poll_fn(|cx| poll_guarded(&reactor, source, cx)).await {

@@ -62,7 +62,8 @@ impl Socket {
         })
     }
 
-    /// Stores the guard that keeps an anonymous client listed as connected.
+    /// Stores the guard that keeps this socket's client in the list of connected anonymous clients. `None` releases the
+    /// guard.
     pub(crate) fn keep(&self, connected: Option<Connected>) {
         *self.connected.borrow_mut() = connected;
     }
@@ -117,8 +118,8 @@ impl Socket {
         self.is_paused.set(is_paused);
     }
 
-    /// True if another message may be appended: both this socket's send buffer and the total over all peer links are
-    /// below their limits.
+    /// True if another message may be queued on this socket. Its own send buffer and the total of all peer send buffers
+    /// must both be below their limits.
     pub(crate) fn has_room(&self) -> bool {
         self.unsent() < OUTBOX_BYTES_MAX && self.traffic.waiting.get() < OUTBOXES_BYTES_MAX
     }
@@ -131,7 +132,7 @@ impl Socket {
         !self.is_listed.replace(true)
     }
 
-    /// Bytes appended and not yet taken by the kernel.
+    /// The length of the send buffer in bytes: the unsent bytes, plus any sent ones that are not freed yet.
     pub(crate) fn unsent(&self) -> usize {
         self.outgoing.borrow().len()
     }
@@ -193,7 +194,7 @@ impl Socket {
         self.stream.wake();
     }
 
-    /// Registers the current task's waker for [`Socket::wake`].
+    /// Registers the current task to be woken by [`Socket::wake`].
     pub(crate) fn listen(&self, cx: &Context<'_>) {
         self.stream.listen(cx);
     }

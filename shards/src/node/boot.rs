@@ -1,7 +1,7 @@
-//! Recovers the shards of a data directory before any executor exists.
+//! Recovers the shards of a data directory at startup, before their executors start.
 //!
-//! Each shard is recovered on its own thread, in parallel, because opening a large store takes seconds. The threads are not pinned: the
-//! threads that the sorted stores start inherit their affinity.
+//! Each shard is recovered on its own thread, because opening a large store takes seconds. These threads are not pinned
+//! to cores, because the stores' background threads would inherit that CPU affinity.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -23,7 +23,7 @@ use crate::shard::maintenance::Maintenance;
 /// The listen backlog: connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// A recovered shard with a running store thread.
+/// A shard that has been recovered from disk, and whose background storage thread is running.
 #[derive(Debug)]
 pub(crate) struct OpenShard {
     pub(crate) recovered: Recovered,
@@ -34,8 +34,8 @@ pub(crate) struct OpenShard {
 
 /// Recovers every shard of the data directory, in parallel.
 ///
-/// The caller sets `lacks_nothing` if no other node can hold data that belongs on this node. A new, empty directory is
-/// then not treated as missing data.
+/// A new, empty directory normally counts as having lost its data. The caller sets `lacks_nothing` to prevent that if
+/// no other node can hold data for this one.
 pub(crate) fn open_shards(
     config: &NodeConfig,
     directory: &NodeDir,

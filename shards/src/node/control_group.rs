@@ -54,7 +54,7 @@ pub(crate) fn limit_files(groups: &str, limit: &Limit) -> Vec<String> {
         let (controllers, group) = (parts.next()?, parts.next()?);
         let (root, file) = match controllers {
             "" => ("/sys/fs/cgroup".to_owned(), limit.unified),
-            // In cgroup v1, controllers that share a directory each have a symlink to it under their own name.
+            // A cgroup v1 line. Controllers may share a directory, but each one has a symlink to it under its own name.
             _ if controllers.split(',').any(|one| one == limit.controller) => {
                 (format!("/sys/fs/cgroup/{}", limit.controller), limit.legacy)
             }

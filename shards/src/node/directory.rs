@@ -75,8 +75,8 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
     Ok(())
 }
 
-/// Gives the node a new incarnation number after a data loss. The node may have forgotten which version IDs (dots) it
-/// has assigned, and the new number keeps it from reusing them.
+/// Gives the node a new incarnation number after a data loss. That number is part of each version ID, so the node
+/// cannot reuse IDs that it has assigned and then forgotten.
 pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartError> {
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
     tracing::info!(incarnation, "the data directory is new or incomplete: the node starts with a new incarnation");

@@ -1,8 +1,8 @@
 //! Checks periodically that this node still has exclusive use of the data directory.
 //!
-//! If the file `LOCK` is removed, a node of version 0.1.0 could start in the same directory. The check therefore
-//! recreates the file. If another process has taken the lock first, this node immediately stops writing and exits,
-//! because the two processes would overwrite each other's files.
+//! If the file `LOCK` is removed, rondo 0.1.0 could start a second node in the same directory. The check therefore
+//! recreates the file. If another process has locked it first, this node immediately stops writing and exits. Otherwise
+//! the two processes would overwrite each other's files.
 
 use std::io;
 use std::sync::Arc;

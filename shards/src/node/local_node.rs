@@ -93,8 +93,8 @@ impl LocalNode {
         }
     }
 
-    /// Builds the description of the local node just before it starts to serve. `own` is the node's member record in
-    /// the topology. The tuple holds the addresses on which it listens for clients, peers and Redis clients.
+    /// Builds the description of the local node just before it starts to serve. `own` is the node's entry in the
+    /// topology. The tuple holds its listen addresses for clients, peers and Redis clients.
     pub(crate) fn new(
         config: &NodeConfig,
         topology: &Topology,
@@ -105,7 +105,7 @@ impl LocalNode {
         let advertised = config.advertise.clone().unwrap_or_else(|| listen.to_string());
         let peer_addr = config.peer_addr.clone().unwrap_or_else(|| peer_listen.to_string());
         let admin = |address: SocketAddr| AdminPort { address: address.to_string().into(), client_port: listen.port() };
-        // An unspecified address such as 0.0.0.0 cannot be connected to from elsewhere.
+        // Other machines cannot connect to a wildcard address such as 0.0.0.0.
         let is_reachable =
             |address: &String| address.parse::<SocketAddr>().map_or(true, |address| !address.ip().is_unspecified());
         let own_addr = Some(peer_addr).filter(is_reachable);
@@ -150,7 +150,8 @@ impl LocalNode {
         BackupAge { good_at, overdue_at }
     }
 
-    /// Returns the health problems of the node's certificate and cluster keys at the time `unix_millis`.
+    /// Returns the node's security-related health problems at the time `unix_millis`: an expired certificate, or no
+    /// cluster key in common with other members.
     pub(crate) fn troubles(&self, unix_millis: u64) -> Troubles {
         let is_expired = self.certificate.expires_at().is_some_and(|at| at < unix_millis / 1000);
         let is_apart = self.is_key_apart.load(Ordering::Relaxed);

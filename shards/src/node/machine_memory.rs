@@ -1,4 +1,4 @@
-//! The memory of the machine and of the control groups of this process: how much there is, and how much is available.
+//! Reads the total and available memory of the machine and of this process's cgroups.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
-/// The object caches leave `1 / RESERVE_PARTS` of the total memory free. This reserve is for other programs, and for
-/// the memory that nodes need outside their caches.
+/// The object caches leave `1 / RESERVE_PARTS` of the machine's or cgroup's memory free. This reserve is for other
+/// programs, and for rondo's needs other than caching.
 const RESERVE_PARTS: u64 = 4;
 
 /// Returns the total memory that the process may use, in bytes: that of the machine, or its cgroup limit if that is
@@ -52,7 +52,7 @@ impl MemoryWatch {
     }
 }
 
-/// The total and available memory, in bytes, of the machine or of a cgroup with a limit.
+/// The total and available memory, in bytes, of either the whole machine or one memory-limited cgroup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Scope {
     total: u64,
@@ -66,8 +66,8 @@ impl Scope {
         Some(Scope { total: bytes("MemTotal:")?, available: bytes("MemAvailable:") })
     }
 
-    /// Reads the memory of the cgroup whose limit is in `limit_file`. Returns `None` unless the limit is below
-    /// `machine_bytes`.
+    /// Reads the total and available memory of a cgroup, given the path of its limit file. Returns `None` if the cgroup
+    /// has no limit below `machine_bytes`.
     fn of_group(limit_file: &str, machine_bytes: u64) -> Option<Scope> {
         let total: u64 = read_limit(limit_file)?.parse().ok().filter(|limit| *limit < machine_bytes)?;
         let (usage, prefix) = match limit_file.ends_with(MEMORY.legacy) {

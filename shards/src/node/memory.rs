@@ -18,11 +18,12 @@ use crate::limits::OUTBOXES_BYTES_MAX;
 /// Memory of a sorted store besides its caches and filters, in bytes: 96 MiB for a compaction, 16 MiB for scans and 8
 /// MiB for reads from disk.
 const ENGINE_BYTES_BESIDE_CACHE: u64 = 120 << 20;
-/// The part of a sorted store's working memory that only the largest merges use, in bytes.
+/// The part of a sorted store's working memory that only the largest compactions use, in bytes.
 const ENGINE_PEAK_BYTES: u64 = 56 << 20;
 /// Memory of an executor with its io_uring rings, read buffers and counters, in bytes.
 const SHARD_BYTES: u64 = 16 << 20;
-/// Memory per shard for a backup to object storage, in bytes: two upload parts, and a copy of the one being sent.
+/// Memory per shard for a backup to object storage, in bytes. It holds two parts of a multipart upload, plus a copy of
+/// the part being sent.
 const UPLOAD_BYTES: u64 = 3 * BUCKET_PART_BYTES as u64;
 /// Maximum memory of REST and gRPC requests in progress, with bodies and answers, in bytes. The HTTP server enforces
 /// the limit.
@@ -30,9 +31,9 @@ pub const HTTP_BYTES_MAX: usize = 88 << 20;
 /// Memory of the program, its HTTP threads, the script interpreter and allocator overhead, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 
-/// The memory budget for repair between replicas, in bytes. It covers the Merkle trees, the repair responses and the
-/// received records. Each response may exceed its usual size by one object of the maximum size. Two batches of received
-/// records are counted, because one fills while the other is written to the store.
+/// The memory budget for anti-entropy repair, in bytes. It covers the Merkle trees, the repair responses and the
+/// received records. Each response may exceed its usual size by one object of the maximum size. Received records are
+/// double-buffered: one batch fills while the other is written to the store.
 const REPAIR_BYTES: usize = SURVEYS_BYTES_MAX
     + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
     + 2 * INGEST_BYTES
@@ -58,7 +59,8 @@ pub struct MemoryBound {
     pub peers: u64,
     /// Memory for the data that replicas exchange while they compare and repair their contents.
     pub repair: u64,
-    /// Memory that does not depend on the settings.
+    /// Memory that no size setting controls: the overhead of the process and of each shard, including backup upload
+    /// buffers.
     pub fixed: u64,
 }
 
@@ -91,9 +93,9 @@ impl MemoryBound {
 
     /// Returns the minimum memory that a node with `config` needs to start, in bytes.
     ///
-    /// This is the node's worst-case memory use without the peaks caused by compaction, uploads, watches, repair, HTTP
-    /// and scripts. These peaks are left out because they are short and seldom coincide. If they were counted, an
-    /// upgraded node could also refuse to start on a machine that was large enough for an earlier version.
+    /// This is the worst-case memory use, minus the peaks from compaction, uploads, watches, repair, HTTP and scripts.
+    /// These peaks are short and seldom coincide. Counting them could also keep an upgraded node from starting on a
+    /// machine that was large enough before.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
         let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES + WATCH_MEMORY_BYTES as u64);
@@ -132,7 +134,7 @@ impl NodeConfig {
                 CacheSizing::Fixed => self.cache_bytes,
                 CacheSizing::Borrowing | CacheSizing::Yielding => self.cache_bytes + self.filter_bytes,
             },
-            // Cap the pending records at one memtable, so that no more than that piles up if the log stalls.
+            // If the log stalls, let at most one memtable's worth of unwritten records pile up.
             pending_bytes_max: defaults.pending_bytes_max.min(self.memtable_bytes),
             ..defaults
         }

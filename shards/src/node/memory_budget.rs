@@ -25,11 +25,11 @@ pub struct MemorySettings {
 }
 
 impl NodeConfig {
-    /// Reduces the shard count until the node's worst-case memory use fits into `machine` bytes, assuming small caches
-    /// and Bloom filters. At least one shard remains.
+    /// Reduces the shard count, down to one, until the node's worst-case memory use fits into `machine` bytes. The
+    /// estimate assumes small caches and Bloom filters.
     ///
-    /// `existing` is the data directory's current shard count. Changing that count would move all data, so the
-    /// reduction stops at `existing` if the machine has the minimum memory for that many shards.
+    /// `existing` is the data directory's current shard count, and changing it would move all data. That count is
+    /// therefore accepted as long as the machine has the minimum memory needed to start.
     pub fn fit_shards(&mut self, machine: u64, existing: Option<u16>) {
         (self.cache_bytes, self.filter_bytes) = (MEMORY_PART_BYTES_SMALL, MEMORY_PART_BYTES_SMALL);
         while let Some(fewer) = NonZeroU16::new(self.shards.get() - 1) {
@@ -56,8 +56,8 @@ impl NodeConfig {
             (None, None) => small,
         };
         let shared = shared.max(MEMORY_SHARED_BYTES_MIN);
-        // If only the cache or only the filter size is configured, give the other a minimum share, so that a large
-        // setting does not starve it.
+        // If only one of the cache size and the filter size is configured, the other gets the remaining memory. It gets
+        // a minimum share even if the configured one is very large.
         let beside = |set: usize| shared.saturating_sub(set).max((shared / 2).min(MEMORY_PART_BYTES_SMALL));
         (self.cache_bytes, self.filter_bytes) = match (settings.cache, settings.filter) {
             (Some(cache), Some(filter)) => (cache, filter),

@@ -59,13 +59,13 @@ use topology::{Outlook, StartTopology, TopologyTask};
 
 /// The time between two checks for unanswered requests while the node drains.
 const DRAIN_LOOK_INTERVAL: Duration = Duration::from_millis(2);
-/// How long to wait for the reason why an executor ended.
+/// How long to wait for the error report of a shard's executor that has exited.
 const FAILURE_REPORT_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stopped {
-    /// True if all acknowledged writes are durable and the data directory is marked as cleanly shut down. The node then
-    /// keeps its incarnation number at the next start.
+    /// True if all acknowledged writes are durable and the data directory is marked as cleanly shut down. At the next
+    /// start, the node then keeps its incarnation number, which is part of its version IDs.
     pub is_clean: bool,
     /// The number of requests that were still unanswered when the time limit for draining expired.
     pub cut_short: usize,
@@ -108,7 +108,8 @@ pub struct Node {
     pub(crate) memory_bound: u64,
 }
 
-/// Life-cycle flags shared between the node and the threads that join its executors.
+/// Flags for the node's life cycle: draining, stopping, failed. They are shared with the threads that wait for the
+/// executors to exit.
 #[derive(Debug, Default)]
 struct Life {
     is_draining: AtomicBool,
@@ -224,7 +225,8 @@ impl Node {
         }
     }
 
-    /// Turns on or off the health warning that this node shares no cluster key with other members.
+    /// Sets or clears the health warning that this node has no cluster key (shared secret) in common with other
+    /// members.
     pub fn set_key_apart(&self, is_apart: bool) {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }
@@ -276,8 +278,8 @@ impl Node {
 
     /// Reports damaged data to a shard, which treats the data as unreadable from then on, also after restarts.
     pub fn add_wounds(&self, shard: ShardIndex, wounds: Vec<Wound>) {
-        // If the shard has already stopped, the report is dropped. The shard then finds the damage itself at the next
-        // start.
+        // If the shard has already stopped, this message is dropped. That is harmless: the shard finds the damage
+        // itself at the next start.
         self.mesh.run(shard, WaitForRoom::Always, move |reactor| {
             reactor.drive(|driver, now, out| driver.add_wounds(now, wounds, out));
         });
@@ -305,7 +307,8 @@ impl Node {
         self.watches.iter().map(|watch| watch.in_flight()).sum()
     }
 
-    /// Drains for at most `limit`, then makes everything durable, closes every connection and joins the executors.
+    /// Stops the node. Waits up to `limit` for requests in progress, then makes everything durable, closes every
+    /// connection and joins the executor threads.
     pub fn stop(self, limit: Duration) -> Stopped {
         let cut_short = self.drain(limit);
         self.life.is_stopping.store(true, Ordering::Release);
@@ -334,7 +337,7 @@ impl Node {
         left.map(|(_, watch)| watch.report().disk.condition).all(|condition| condition == DiskCondition::Stalled)
     }
 
-    /// Logs and returns how many shards have not ended.
+    /// Returns the number of shards that have not stopped, and logs an error if there are any.
     fn log_unfinished_shards(&self) -> usize {
         let shards = self.executors.iter().filter(|executor| !executor.is_finished()).count();
         match shards {
@@ -427,7 +430,7 @@ impl Node {
         Ok(())
     }
 
-    /// Why an executor failed to start, as reported by the thread that joined it.
+    /// Waits for the first failure report of an executor, and converts it to a startup error.
     fn first_failure(&self) -> StartError {
         match self.failures.recv_timeout(FAILURE_REPORT_LIMIT) {
             Ok(ShardFailure { shard, reason }) => StartError::Executor { shard, reason },

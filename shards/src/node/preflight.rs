@@ -82,7 +82,7 @@ struct DescriptorNeeds {
     shards: u64,
     /// The configured maximum number of client connections per shard.
     connections: u64,
-    /// The number of run files in the data directory, each of which needs a descriptor.
+    /// The number of sorted files (SSTables) in the data directory, each of which needs a descriptor.
     runs: u64,
     /// The number of file descriptors for everything else: connections still in their handshake on the client and peer
     /// ports, peer links, logs and listeners.
@@ -92,7 +92,7 @@ struct DescriptorNeeds {
 impl DescriptorNeeds {
     fn of(config: &NodeConfig, members: usize) -> DescriptorNeeds {
         let shards = u64::from(config.shards.get());
-        // Every shard has one link to each other node, if all nodes have equally many shards.
+        // Each shard has one connection to every other node, assuming that all nodes have the same number of shards.
         let links = members.saturating_sub(1) as u64 * shards;
         let others = DESCRIPTORS_BESIDE_CONNECTIONS + 2 * PENDING.room as u64 + links;
         let runs = count_runs(&config.data, DATA_DEPTH_MAX);
@@ -104,16 +104,16 @@ impl DescriptorNeeds {
         self.others + self.runs + self.shards * self.connections.min(CONNECTIONS_AT_LEAST)
     }
 
-    /// Returns the file descriptor limit that covers all configured connections and the full reserve for runs (sorted
-    /// data files).
+    /// Returns the ideal file descriptor limit: enough for all configured connections and the full reserve for sorted
+    /// files (SSTables).
     fn wanted(&self) -> u64 {
         self.others + self.runs + self.shards * (RUN_DESCRIPTORS + self.connections)
     }
 
-    /// Returns how many of the `limit` file descriptors are reserved for runs (sorted data files), and thus unavailable
+    /// Returns how many of the `limit` file descriptors are reserved for sorted files (SSTables), and thus unavailable
     /// to clients.
     ///
-    /// Each existing run gets one. Future runs get the larger of two amounts:
+    /// Each existing file gets one. Future files get the larger of two amounts:
     /// - a quarter of the descriptors above the node's minimum, capped at `RUN_DESCRIPTORS` per shard;
     /// - all descriptors left over after the configured client connections and the node's other needs.
     fn for_runs(&self, limit: u64) -> u64 {
@@ -127,7 +127,8 @@ impl DescriptorNeeds {
     }
 }
 
-/// Counts the run files under `directory`. Unreadable directories count as empty: opening the store reports them.
+/// Counts the sorted files (SSTables) under `directory`. An unreadable directory counts as empty; the error surfaces
+/// later, when the store is opened.
 fn count_runs(directory: &Path, depth: usize) -> u64 {
     let count = |entry: fs::DirEntry| match entry.file_name().as_bytes().starts_with(b"run-") {
         true => 1,
@@ -152,7 +153,7 @@ fn raise(resource: Resource, wanted: u64) -> u64 {
 }
 
 fn check_port(purpose: &'static str, address: SocketAddr) -> Result<(), PreflightError> {
-    // Bound without `SO_REUSEPORT`: a shared port would hide that a second node runs.
+    // Bind without `SO_REUSEPORT`, so that the check fails if another node is using the port.
     let probe = bind_patiently(address).map(drop);
     probe.map_err(|error| PreflightError::Port { purpose, address, error })
 }

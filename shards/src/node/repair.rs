@@ -13,10 +13,11 @@ use crate::shard::reactor::Reactor;
 pub struct RepairView {
     /// The counters of the shard's protocol state machine.
     pub stats: Stats,
-    /// The token ranges in which the shard is missing data, with the replicas from which it still expects that data.
+    /// The virtual nodes in which the shard is missing data. Each lists the replicas from which that data must still be
+    /// fetched.
     pub wounded: Vec<Wounded>,
-    /// The token ranges that were repaired from replicas that were missing data themselves. Writes in these ranges may
-    /// have been lost. The list covers the time since the node started.
+    /// The token ranges that may have lost writes, because the replicas used to repair them were missing data too. The
+    /// list covers the time since the node started.
     pub uncertain: Vec<TokenRange>,
 }
 

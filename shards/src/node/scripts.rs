@@ -40,8 +40,8 @@ struct CallCounts {
 /// The progress of the interpreter thread, as one shard has observed it.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScriptProgress {
-    /// The number of finished script calls, and the time since which that number has not changed. `None` while no calls
-    /// are pending.
+    /// The last observed count of finished scripts, and when that count was first seen. `None` while no script is
+    /// pending.
     waiting: Option<(u64, Instant)>,
     is_stuck: bool,
 }

@@ -8,7 +8,7 @@ use rondo_storage::{DirectoryError, RelayoutError, StorageError, may_pass};
 
 use crate::node::preflight::PreflightError;
 
-/// Why a node did not start. It has not served, and nothing durable is lost.
+/// Why a node failed to start. The node has served no requests, and no durable data is lost.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]
@@ -61,8 +61,8 @@ impl StartError {
     pub fn may_pass(&self) -> bool {
         match self {
             StartError::Preflight(error) => error.may_pass(),
-            // Configuration errors are permanent. This includes a name that is already in use: a retrying node would
-            // replace the other node as soon as that one restarts.
+            // Configuration errors are permanent, including a node name that is already in use. If this node kept
+            // retrying, it would take over the name as soon as its owner restarts.
             StartError::Config { .. } => false,
             StartError::Directory(error) => error.may_pass(),
             StartError::Move { error, .. } => match &**error {

@@ -49,8 +49,8 @@ impl<T> Default for WaitingThreads<T> {
 }
 
 impl<T> WaitingThreads<T> {
-    /// Registers a waiting thread by the channel on which it expects the outcome. Returns a new ID, never 0, for the
-    /// operation that the thread waits for.
+    /// Registers a thread that waits for the outcome of an operation. `thread` is the channel that receives the
+    /// outcome. Returns a new ID for the operation, never 0.
     pub(crate) fn add(&mut self, thread: Sender<T>) -> u64 {
         self.last += 1;
         self.waiting.push((self.last, thread));

@@ -96,7 +96,8 @@ pub(crate) fn find(
             let copy = DurableState::of_copy(kept.clone(), join::draw(), &config.name, kept.topology.clone());
             let (disk, known) = (copy.disk, copy.topology);
             let topology = join::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
-            // A member that was written off or replaced must not rejoin under a new data directory id.
+            // If the member was removed, or its data directory was declared lost, it must not rejoin from a copy of
+            // that directory.
             if topology.is_over_for(NodeId::of_name(&config.name), kept.disk) {
                 return Err(no_member(&config.name));
             }
@@ -110,7 +111,7 @@ pub(crate) fn find(
         }
         Some(kept) => (kept, None),
         None => {
-            // A directory restored from a backup names its cluster, but has no topology.
+            // A data directory restored from a backup has a cluster ID, but no topology.
             let restored = Identity::read(&config.data).ok().map(|identity| identity.cluster_id as u64);
             let Entered { disk, topology, order } = join::enter(config, restored, on_step, orders)?;
             (DurableState::new(disk, &config.name, topology), order)
@@ -168,19 +169,19 @@ impl Outlook {
         Arc::clone(&self.view.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Replaces the node's view of the cluster with `view` and sends it to every shard, if `view` has a newer epoch.
+    /// If `view` has a newer topology version, makes it the node's view of the cluster and sends it to every shard.
     fn adopt(&self, view: ClusterView, mesh: &Mesh) {
         let mut current = self.view.lock().unwrap_or_else(PoisonError::into_inner);
         if current.epoch < view.epoch {
             self.certificate.set_authority(view.access.authorities.first());
             *current = Arc::new(view);
-            // Sent under the lock, so that all shards receive views in the same order.
+            // Send while holding the lock, so that all shards receive cluster views in the same order.
             for shard in mesh.shards() {
                 let view = Arc::clone(&current);
                 mesh.run(shard, WaitForRoom::Always, move |reactor| reactor.adopt(&view));
             }
-            // Mark the keyspaces as ready in a second pass, so that any request that this unblocks reaches each shard
-            // after the new view.
+            // Mark the keyspaces as ready only after the new view is queued for all shards. This step unblocks
+            // requests, and they must not reach any shard before the view does.
             for shard in mesh.shards() {
                 let view = Arc::clone(&current);
                 mesh.run(shard, WaitForRoom::Always, move |reactor| {
@@ -219,7 +220,7 @@ pub(crate) fn keep(
                 tracing::info!(epoch = topology.epoch, "this node is no longer a member of the cluster; exiting");
                 outlook.has_left.store(true, Ordering::Release);
             }
-            // Another node has taken over this node's name. Exit, because otherwise the two would keep replacing each
+            // Another node has taken over this node's name. Exit, or the two nodes would keep taking the name from each
             // other.
             TopologyTask::Adopt(topology)
                 if topology.member(me).is_some_and(|own| ![disk, replaces].contains(&own.disk)) =>

@@ -1,8 +1,9 @@
-//! The event loop, in which an executor waits for its sockets, timers, reads and other threads with one `epoll_wait`.
+//! The event loop, in which an executor waits for its sockets, timers, disk reads and other threads with one
+//! `epoll_wait`.
 //!
-//! A [`Scheduler`] polls the tasks. By default glommio would also do the waiting, at a cost of six system calls and a
-//! memory barrier each time. To prevent that, one task, the *idle task*, is always ready. It runs after all tasks that
-//! were woken before it, and blocks in `epoll_wait` when there are none.
+//! A [`Scheduler`], normally the glommio runtime, polls the tasks. By default glommio would also do the waiting, at a
+//! cost of six system calls and a memory barrier each time. To keep glommio from waiting, one task, the *idle task*, is
+//! always ready. It runs after all previously woken tasks, and blocks in `epoll_wait` if no other task is ready.
 //!
 //! ```text
 //! woken tasks ─► idle task: epoll_wait ─► sockets, timers, reads, wakes by other threads ─► woken tasks
@@ -51,7 +52,7 @@ pub(super) struct EventLoop {
     /// The io_uring instances of the executor's disk readers.
     pub(super) rings: RefCell<Vec<Weak<Ring>>>,
     pub(super) timers: RefCell<Timers>,
-    /// The kernel timer that wakes the executor when the next timer expires.
+    /// The kernel timer (timerfd) that wakes the executor at the earliest deadline of its sleeping tasks.
     alarm: Alarm,
     remotely_woken: RefCell<Vec<Ticket>>,
     /// Number of event loop iterations since the loop last polled for I/O events.
@@ -142,8 +143,8 @@ impl EventLoop {
         CURRENT.try_with(|current| current.borrow().as_ref().map(call)).ok().flatten()
     }
 
-    /// Polls a task by calling `poll`, after giving the task a fresh budget of `yield_if_needed` calls. If the
-    /// executor's main future has already finished, returns `Ready` without polling the task.
+    /// Polls a task by calling `poll`. First resets how often the task may call `yield_if_needed` without yielding. If
+    /// the executor's main future has finished, returns `Ready` without polling the task.
     pub(super) fn poll_task(&self, poll: impl FnOnce() -> Poll<()>) -> Poll<()> {
         if self.has_ended.get() {
             return Poll::Ready(());

@@ -1,6 +1,7 @@
 //! A listening socket of one executor.
 //!
-//! It is bound elsewhere, without `SO_REUSEPORT`, so that a second node on the same port fails instead of silently sharing it.
+//! The caller binds the socket, and does not set `SO_REUSEPORT`. A second node on the same port thus fails instead of
+//! silently sharing it.
 
 use core::future::poll_fn;
 use std::io;

@@ -43,8 +43,8 @@ impl Poller {
         let limit = (wait == Wait::No).then_some(&NO_TIME);
         let events = match epoll::wait(&self.epoll, &mut memory, limit) {
             Ok((events, _)) => events,
-            // Most io_uring completions interrupt the wait with `EINTR`. The caller checks for completions and polls
-            // again.
+            // `EINTR` is normal, because most io_uring completions interrupt `epoll_wait`. The caller checks for
+            // completions and polls again.
             Err(Errno::INTR) => return,
             Err(error) => panic!("epoll failed in an executor: {error}"),
         };

@@ -26,8 +26,9 @@ pub(super) fn run_in_slices(slice: Duration) -> io::Result<()> {
     const SIZE: u32 = size_of::<libc::sched_attr>() as u32;
     // SAFETY: `struct sched_attr` consists of integers only, all of which may be zero.
     let mut attributes: libc::sched_attr = unsafe { core::mem::zeroed() };
-    // SAFETY: sched_getattr(pid_t, struct sched_attr *, unsigned size, unsigned flags) writes at most `size` bytes
-    // behind its second argument, which `attributes` has. Thread 0 is the current one.
+    // SAFETY: `sched_getattr(pid_t, struct sched_attr *, unsigned size, unsigned
+    // flags)` writes at most `size` bytes through its pointer argument, and `attributes` is that large. Thread ID 0
+    // means the calling thread.
     if unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, SIZE, 0) } < 0 {
         return Err(io::Error::last_os_error());
     }
@@ -40,13 +41,14 @@ pub(super) fn run_in_slices(slice: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Appends the bytes that a socket has received to `buffer`, up to its capacity, without blocking. Returns the number
-/// of bytes appended.
+/// Reads from `socket` without blocking, and appends the bytes to `buffer` up to its capacity. Returns the number of
+/// bytes appended.
 pub(super) fn receive_behind(socket: impl AsFd, buffer: &mut BytesMut) -> Result<usize, Errno> {
     let ((received, _), _) = rustix::net::recv(socket, buffer.spare_capacity_mut(), RecvFlags::DONTWAIT)?;
     let count = received.len();
     let length = buffer.len() + count;
-    // SAFETY: the kernel has just written the `count` bytes behind the current length, inside the capacity.
+    // SAFETY: the kernel has just initialised the `count` bytes after the current length, and they lie within the
+    // capacity.
     unsafe { buffer.set_len(length) };
     Ok(count)
 }
@@ -63,7 +65,8 @@ pub(super) enum Issuer {
 /// An io_uring that owns the buffer and the file of each read until the read's completion.
 pub(super) struct ReadRing {
     uring: IoUring,
-    /// The reads in flight. A transfer is neither changed nor dropped while it is stored here.
+    /// The reads in flight. An entry is neither changed nor dropped while it is stored here, because the kernel uses
+    /// its buffer and file.
     in_flight: Slab<Transfer>,
 }
 
@@ -90,8 +93,9 @@ impl ReadRing {
         };
         let read = opcode::Read::new(types::Fd(file.as_raw_fd()), target.as_mut_ptr(), bytes).offset(offset);
         let entry = read.build().flags(flags).user_data(ticket.to_u64());
-        // SAFETY: the kernel writes at most `bytes` bytes to `target`, which is heap memory of the transfer and does not move with it.
-        // The transfer, and with it the descriptor, stays in `in_flight` until `pop` has seen the completion. `drop` leaks the buffer.
+        // SAFETY: the kernel writes at most `bytes` bytes to `target`. That buffer is on the heap, so moving the
+        // `Transfer` does not move it. The `Transfer` owns the buffer and the file descriptor, and stays in `in_flight`
+        // until `pop` sees the completion. If the ring is dropped earlier, the buffer is leaked.
         unsafe { self.uring.submission().push(&entry) }.expect("the caller keeps to the ring's depth");
     }
 
@@ -110,7 +114,7 @@ impl ReadRing {
         !self.uring.completion().is_empty()
     }
 
-    /// Takes a completed read, with the number of bytes that it has read.
+    /// Removes a completed read from the ring, and returns it with its byte count or error.
     pub(super) fn pop(&mut self) -> Option<(Transfer, Result<usize, Errno>)> {
         let entry = self.uring.completion().next()?;
         let transfer = self.in_flight.remove(Ticket::from_u64(entry.user_data())).expect("each read completes once");

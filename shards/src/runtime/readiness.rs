@@ -32,14 +32,14 @@ impl Readiness {
         self.task.borrow().iter().for_each(Waker::wake_by_ref);
     }
 
-    /// Returns `Ready` if the descriptor counts as readable. Otherwise registers the current task to be woken when it
-    /// becomes readable.
+    /// Returns `Ready` if the file descriptor is marked as readable. Otherwise registers the current task to be woken
+    /// when it becomes readable.
     pub(super) fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {
         self.poll(&self.is_readable, cx)
     }
 
-    /// Returns `Ready` if the descriptor counts as writable. Otherwise registers the current task to be woken when it
-    /// becomes writable.
+    /// Returns `Ready` if the file descriptor is marked as writable. Otherwise registers the current task to be woken
+    /// when it becomes writable.
     pub(super) fn poll_writable(&self, cx: &Context<'_>) -> Poll<()> {
         self.poll(&self.is_writable, cx)
     }
@@ -56,12 +56,12 @@ impl Readiness {
         Poll::Pending
     }
 
-    /// Notes that a read has drained the descriptor.
+    /// Clears the readable flag after a read has consumed all available data. A closed connection stays readable.
     pub(super) fn note_empty(&self) {
         self.is_readable.set(self.has_ended.get());
     }
 
-    /// Notes that a write has found the buffer full.
+    /// Clears the writable flag after a write has found the kernel's send buffer full.
     pub(super) fn note_full(&self) {
         self.is_writable.set(false);
     }

@@ -24,8 +24,8 @@ const CALLED: u8 = 2;
 #[derive(Debug)]
 pub(super) struct RemoteWakes {
     state: AtomicU8,
-    /// The IDs of the tasks that other threads have woken. A task is listed at most once for each channel that it waits
-    /// on.
+    /// The IDs of the tasks that other threads have woken. A task can appear several times, but at most once per
+    /// channel that it waits on.
     tasks: Mutex<Vec<Ticket>>,
     eventfd: OwnedFd,
 }

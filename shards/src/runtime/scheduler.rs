@@ -42,7 +42,7 @@ impl Scheduler {
         let builder = LocalExecutorBuilder::new(core.map_or(Placement::Unbound, Placement::Fixed));
         match builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).preempt_timer(PREEMPT_AFTER).make() {
             Ok(executor) => Ok(Scheduler::Glommio(Box::new(executor))),
-            // The usual cause is a locked-memory limit below the 512 KiB that glommio requires.
+            // glommio usually fails here because the locked-memory limit is below the 512 KiB that it requires.
             Err(error) => Scheduler::plain(core).inspect(|_| {
                 LOGGED.call_once(|| tracing::info!(%error, "cannot start glommio; using the fallback task scheduler"));
             }),
@@ -63,8 +63,8 @@ impl Scheduler {
         Ok(Scheduler::Plain)
     }
 
-    /// Polls `main` and all spawned tasks until `main` completes. Each time `main` returns `Pending`, it must have
-    /// called its own waker.
+    /// Polls `main` and all spawned tasks until `main` completes. `main` must always stay runnable: it must wake itself
+    /// before it returns `Pending`.
     pub(super) fn run<T>(&self, main: impl Future<Output = T>) -> T {
         match self {
             Scheduler::Glommio(executor) => executor.run(main),

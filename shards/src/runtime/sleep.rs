@@ -34,8 +34,8 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        // Remove the old timer: the wake-up may have had another cause, and a different task may be polling this
-        // future.
+        // Replace the timer on every poll. It may not have expired yet, and its waker may belong to a task that polled
+        // this future earlier.
         self.remove_timer();
         if self.until <= Instant::now() {
             return Poll::Ready(());

@@ -36,7 +36,8 @@ impl Stream {
     /// # Errors
     /// The socket cannot be polled.
     pub(crate) fn from_descriptor(socket: OwnedFd) -> io::Result<Stream> {
-        // Replies are batched by the sender; the kernel must not delay them further. A socket that is already closed reports that on read.
+        // Disable Nagle's algorithm, because replies are already batched. Ignore errors: if the socket is closed, the
+        // next read reports that.
         let _ = sockopt::set_tcp_nodelay(&socket, true);
         Ok(Stream { socket: polled(socket)? })
     }
@@ -60,7 +61,7 @@ impl Stream {
 
     async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
-        // If the kernel refuses this, the heartbeats of the link still detect a vanished peer.
+        // Ignore a failure to enable TCP keepalive, because rondo's own heartbeats also detect a dead peer.
         let _ = notice_vanished_peers(&socket);
         match socket.connect(&address.into()) {
             Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => return Err(error),
@@ -87,7 +88,7 @@ impl Stream {
         Ok(rustix::net::getsockname(&self.socket)?.try_into()?)
     }
 
-    /// Registers the current task's waker for [`Stream::wake`] and for changes of the socket.
+    /// Registers the current task to be woken by [`Stream::wake`], or when the socket becomes readable or writable.
     pub(crate) fn listen(&self, cx: &Context<'_>) {
         self.socket.readiness.listen(cx);
     }
@@ -141,7 +142,8 @@ impl Stream {
         }
     }
 
-    /// Sends as much of `bytes` as the socket takes without waiting; 0 if it takes none.
+    /// Sends as much of `bytes` as the socket accepts without blocking. Returns the number of bytes sent, which may be
+    /// 0.
     pub(crate) fn try_send(&self, bytes: &[u8]) -> io::Result<usize> {
         if bytes.is_empty() {
             return Ok(0);

@@ -3,10 +3,13 @@
 //! ```text
 //! executor ──job──► disk-N: pwrite, fdatasync ──outcome, one wake──► executor
 //! ```
-//! A durable write takes one round trip to this thread. With io_uring it would take two, one for the write and one for
-//! the sync, and the executor would park for each. The kernel hands the sync to a thread anyway. `O_DSYNC` would
-//! combine write and sync, but the kernel could then block the executor's own thread until the flush completes. With a
-//! separate thread, a hung disk blocks only that thread.
+//! A durable write takes one round trip to this thread, and a hung disk blocks only this thread. The alternatives are
+//! worse:
+//!
+//! - io_uring needs two round trips, one for the write and one for the sync, and the executor would park for each. The
+//!   kernel runs the sync on a worker thread anyway.
+//! - `O_DSYNC` combines write and sync, but the kernel could then block the executor's own thread until the flush
+//!   completes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -84,8 +87,8 @@ async fn ask<T: Send + 'static>(
     outcome.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the disk operation ended without a result")))
 }
 
-/// Opens a file with `O_DIRECT` if the file system allows it. The log needs no page cache: it is not read before the
-/// next start.
+/// Opens a file with `O_DIRECT` if the file system allows it. The write-ahead log gains nothing from the page cache,
+/// because it is read only at startup.
 fn open_direct(path: &Path, mut options: OpenOptions) -> io::Result<File> {
     options.read(true).write(true);
     match options.clone().custom_flags(libc::O_DIRECT).open(path) {

@@ -27,7 +27,7 @@ impl Timers {
         timer
     }
 
-    /// Removes a timer, unless it has expired.
+    /// Cancels a timer. Does nothing if it has already fired.
     pub(super) fn remove(&mut self, timer: Timer) {
         self.waiting.remove(&timer);
     }

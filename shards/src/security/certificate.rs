@@ -97,8 +97,8 @@ impl ServerCertificate {
             .expect("the library has TLS 1.3")
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(&issued) as Arc<dyn ResolvesServerCert>);
-        // Use the server's cipher order. Most clients list AES-256 first, but the few that really need it offer nothing
-        // else.
+        // Use the server's cipher order, which prefers AES-128. Most clients list AES-256 first without needing it.
+        // Clients that require it offer nothing else, so they still get it.
         config.ignore_client_order = true;
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -136,8 +136,8 @@ impl ServerCertificate {
     pub fn use_files(&self, files: CertificateFiles) -> Result<(), CertificateError> {
         let certificate = read(&files)?;
         let (expires_at, now) = (expiry_of(&certificate.cert), unix_seconds());
-        // Refuse an expired certificate only if it would replace a valid one. At startup it is accepted, because other
-        // nodes and local clients do not need it.
+        // Refuse an expired certificate only if it would replace a valid one. At startup an expired one is accepted,
+        // because the node can still serve peers and local clients.
         if expires_at.is_some_and(|at| at < now) && self.expires_at().is_some_and(|at| now <= at) {
             return Err(CertificateError::Expired { path: files.certificate });
         }
@@ -198,14 +198,13 @@ impl Issued {
 }
 
 impl Current {
-    /// Chooses the certificate to present to a client: the operator's certificate if there is one and `wants_issued` is
-    /// false, and otherwise the one that the node issues for itself. The node's own certificate is renewed first if it
-    /// is old.
+    /// Chooses the certificate to present to a client. The operator's certificate is preferred, unless `wants_issued`
+    /// is true. Otherwise returns the node's automatically issued certificate, after renewing it if it is old.
     fn choose(&mut self, wants_issued: bool) -> Arc<CertifiedKey> {
         if let Some((_, certificate)) = self.operators.as_ref().filter(|_| !wants_issued) {
             return Arc::clone(certificate);
         }
-        // The certificate is also renewed after the clock was set back.
+        // `elapsed` fails if the clock was set back; renew the certificate in that case too.
         if !self.since.elapsed().is_ok_and(|age| age < CERTIFICATE_RENEWED_AFTER) {
             self.renew();
         }

@@ -19,8 +19,8 @@ const END_OF_TIME: u64 = 1 << 40;
 
 /// Returns when the chain expires, in seconds since 1970: the earlier expiry of the leaf certificate and of its issuer.
 pub(super) fn expiry_of(chain: &[CertificateDer<'_>]) -> Option<u64> {
-    // Obtain the expiry date by verifying at a far-future time: the verifier checks dates first, and its error contains
-    // the date.
+    // To read the expiry date, verify the certificate at a far-future time. The verifier checks dates first, so it
+    // fails with an error that contains the date.
     let end_of = |certificate| match verify(certificate, &[], END_OF_TIME) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => Some(not_after.as_secs()),
         _ => None,
@@ -65,7 +65,7 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
             "is a CA certificate, which `rondo` and other clients refuse: use it to sign a server certificate with \
              CA:FALSE"
         }
-        // The file does not contain the issuer's certificate, which is normal.
+        // Verification fails because the file holds no issuer certificate. That is normal, so give no warning.
         Err(_) if issuers.is_empty() => return None,
         Err(_) => "is not signed by any certificate that follows it: add its issuer chain to the file",
     };

@@ -87,13 +87,14 @@ impl NodeTls {
 
 /// Returns the cryptography provider for all TLS connections of a node.
 ///
-/// P-384 is disabled for key exchange, because rustls prefers it to X25519, which most clients offer first. Those
-/// clients would have to restart the handshake, and the curve costs the node 0.3 ms more.
+/// P-384 is disabled for key exchange. rustls would choose it over X25519, which most clients offer first, and so force
+/// them to restart the handshake. It also costs the node 0.3 ms more.
 ///
 /// AES-128 is preferred, because its handshake uses SHA-256, for which CPUs have dedicated instructions.
 ///
-/// Records are encrypted by whichever library is faster on this CPU: to process several blocks in parallel, AWS-LC
-/// needs AVX-512, while ring needs only AVX2. AWS-LC always performs the rest of the handshake.
+/// TLS records are encrypted by AWS-LC or by the `ring` crate, whichever is faster on this CPU. To process several
+/// blocks in parallel, AWS-LC needs AVX-512, while `ring` needs only AVX2. AWS-LC always performs the rest of the
+/// handshake.
 pub(crate) fn cryptography() -> CryptoProvider {
     let mut library = library::default_provider();
     #[cfg(target_arch = "x86_64")]

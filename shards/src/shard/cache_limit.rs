@@ -18,16 +18,16 @@ use rondo_storage::StoreStats;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::MEMORY_PART_BYTES_SMALL;
 
-/// The target size of a node's caches, as a multiple of the memory headroom (the available memory beyond a reserve). A
-/// node that is alone on its machine never reaches this target, because its memory budget of half the machine limits
-/// the caches first.
+/// The target size of a node's caches, as a multiple of the headroom (the available memory beyond a reserve). A node
+/// that is alone on its machine never reaches this target. Its own budget, half of the machine's memory, limits the
+/// caches first.
 const HEADROOM_MULTIPLE: i64 = 8;
-/// Slows the growth of the object cache. Each cache size requires a certain amount of available memory. If more is
-/// available, each update lets the cache grow by `1 / GROWTH_PARTS` of the surplus. Growth is slow because other nodes
-/// compete for the same memory, and because available memory is measured only at every fifth update.
+/// Damps the growth of the object cache. The surplus is the available memory beyond what the current cache size
+/// requires to stay free. Each update grows the cache by `1 / GROWTH_PARTS` of that surplus. Growth is slow because
+/// other nodes compete for the same memory, which is measured only at every fifth update.
 const GROWTH_PARTS: i64 = 32;
-/// Slows the shrinking of the object cache. Each cache size requires a certain amount of available memory. If less is
-/// available, each update shrinks the cache by `1 / SHRINK_PARTS` of the shortfall.
+/// Damps the shrinking of the object cache. The larger the cache, the more memory must stay free. If too little is
+/// free, each update shrinks the cache by `1 / SHRINK_PARTS` of the shortfall.
 const SHRINK_PARTS: i64 = 8;
 
 #[derive(Clone, Debug)]
@@ -55,7 +55,8 @@ impl CacheLimit {
         self.bytes
     }
 
-    /// Recomputes the cache limit. Call it about ten times a second.
+    /// Recomputes the object cache's size limit from the store's memory use and the machine's available memory. Call it
+    /// about ten times a second.
     pub(crate) fn update(&mut self, store: &StoreStats) {
         let budget = self.own_bytes + self.borrowable_bytes.saturating_sub(store.filter_bytes as usize);
         let cached = store.cache_bytes as i64;

@@ -81,7 +81,7 @@ impl Connections {
         }
     }
 
-    /// Replies to a query for keys when all shards have answered.
+    /// Merges the answers of all shards to a key listing, and replies to the client.
     fn finish_list(&mut self, call: Ticket, query: &KeyQuery, batch: &Batch, now: Instant) {
         match query.merge(batch.replies()) {
             Ok(page) => self.finish(call, &Reply::Keys(&page), now),
@@ -94,8 +94,8 @@ impl Connections {
         }
     }
 
-    /// Starts the next request of the batch that `client` has sent, and returns it for the caller to carry out. An
-    /// invalid request is refused here instead.
+    /// Starts the next request of a client's batch, and returns it for the caller to execute. If the request is
+    /// invalid, refuses it and returns `None`.
     pub(super) fn next_item(&mut self, client: Ticket, now: Instant) -> Option<ClientWork> {
         let connection = self.all.get_mut(client)?;
         let rest = connection.rest.as_mut()?;
@@ -115,7 +115,7 @@ impl Connections {
         }
     }
 
-    /// Registers a client's frame as in progress, and returns its handle. If the shard's memory limit for requests is
+    /// Starts tracking a client's request or batch, and returns its ID. If the shard's memory limit for requests is
     /// reached, replies with `Busy` instead and returns `None`.
     pub(super) fn register(&mut self, call: Call) -> Option<Ticket> {
         let has_room = self.has_request_room(call.asked, call.bytes);
@@ -131,7 +131,7 @@ impl Connections {
         Some(self.calls.insert(call))
     }
 
-    /// True if the shard's request memory limit allows another `bytes` for a request of this kind.
+    /// True if another request of kind `asked` and size `bytes` fits within the shard's memory limit for requests.
     pub(super) fn has_request_room(&self, asked: RequestKind, bytes: usize) -> bool {
         let bytes_max = if asked == RequestKind::Get { REQUESTS_BYTES_MAX } else { WRITES_BYTES_MAX };
         self.request_bytes + bytes <= bytes_max
@@ -151,8 +151,8 @@ impl Connections {
         Some(ClientRequest { origin, principal, arrived, request })
     }
 
-    /// Counts a client's request as in progress. Returns the tag (origin) by which its answer is routed back to this
-    /// connection.
+    /// Counts a client's request as in progress. Returns the `Origin`, the return address that routes the answer back
+    /// to this connection.
     fn count_request(&mut self, client: Ticket, call: Ticket, item: u16) -> Origin {
         if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
             connection.in_flight += 1;
@@ -161,9 +161,8 @@ impl Connections {
         Destination { home: self.shard, call, item }.to_origin()
     }
 
-    /// Handles the answer to a request. `timings` holds the timestamps of the request's processing stages. If this is
-    /// the last missing answer to a Redis client's request or batch, returns all the answers, from which the caller
-    /// builds the Redis replies.
+    /// Handles the answer to a request. `timings` holds the timestamps of the request's processing stages. Once a Redis
+    /// client's request or batch is fully answered, returns all its answers so that the caller can build the replies.
     #[inline]
     pub(super) fn answer(
         &mut self,
@@ -179,10 +178,11 @@ impl Connections {
             return None;
         }
         let bytes = found_bytes(&reply);
-        // A get has no side effects, so an answer that does not fit can still be refused. An edit is already applied,
-        // so its answer is always accepted.
+        // If a get's answer exceeds the memory limit, the get can still be refused, because it has no side effects. A
+        // read-modify-write (edit) is already applied, so its answer is always accepted.
         let has_room = matches!(reply, DataReply::Edited { .. }) || bytes <= self.answer_room(ticket);
-        // Retry a small answer later: it will fit as soon as the client has read its earlier replies.
+        // If even a small answer exceeds the memory limit, retry the request later. The answer will fit once the client
+        // has read its earlier replies.
         if !has_room && bytes <= ANSWER_BYTES_SMALL && self.repeat_later(ticket, item, None, now) {
             return None;
         }
@@ -226,8 +226,7 @@ impl Connections {
         None
     }
 
-    /// Returns the size in bytes of the largest answer that the shard's memory limits allow for the client frame
-    /// `call`.
+    /// Returns the largest answer, in bytes, that the shard's memory limits allow for the request or batch `call`.
     fn answer_room(&self, call: Ticket) -> usize {
         let Some(call) = self.calls.get(call) else { return 0 };
         let room = match call.batch {
@@ -235,22 +234,22 @@ impl Connections {
             None => BUFFERED_BYTES_MAX.saturating_sub(self.buffered),
         };
         match self.all.get(call.client) {
-            // Always allow a small reply if the send buffer is empty: the kernel accepts it at the end of this event
-            // loop turn.
+            // Always allow a small reply if the send buffer is empty. It holds memory only briefly, because the kernel
+            // accepts it at the end of this event-loop iteration.
             Some(connection) if connection.outgoing.is_empty() => room.max(ANSWER_BYTES_SMALL),
             Some(_) | None => room,
         }
     }
 
-    /// Stops tracking the client frame `call`, whose requests are all answered, and sends `reply` to its client.
+    /// Stops tracking the fully answered request or batch `call`, and sends `reply` to its client.
     fn finish(&mut self, call: Ticket, reply: &Reply<'_>, now: Instant) {
         if let Some(Call { client, request_id, .. }) = self.end_call(call, now) {
             self.reply(client, request_id, reply, now);
         }
     }
 
-    /// Stops tracking a Redis client's request or batch that is completely answered. Returns the answers, from which
-    /// the caller builds the Redis replies.
+    /// Stops tracking a Redis client's fully answered request or batch. Returns the answers, so that the caller can
+    /// build the Redis replies.
     fn hand_over(&mut self, call: Ticket, answers: CallAnswers, now: Instant) -> Option<Finished> {
         let Call { client, request_id, keyspace, token, .. } = self.end_call(call, now)?;
         Some(Finished { client, request_id, keyspace, token, answers })
@@ -269,7 +268,7 @@ impl Connections {
         Some(call)
     }
 
-    /// Ends a connection with malformed input.
+    /// Sends `error` to a client whose input was malformed, and closes its connection.
     pub(super) fn end_malformed(&mut self, client: Ticket, error: &ErrorReply, now: Instant) {
         self.counters.malformed += 1;
         self.send_last(client, now, |out| error.encode(0, out));

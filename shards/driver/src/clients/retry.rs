@@ -1,10 +1,9 @@
-//! Retries requests of Redis clients while the shard that owns the key is busy, or while other nodes do not know the
-//! current epoch yet.
+//! Retries refused requests on behalf of Redis clients. A request is retried if the key's shard is busy, or if other
+//! nodes do not know the current topology version yet.
 //!
 //! A refused request has had no effect. Binary-protocol clients retry it themselves. Redis clients do not expect a
-//! refusal, so the shard retries for them, and reports the refusal only when the command times out. No later command on
-//! the same key can overtake the retry, because a [lane](super::redis) (per-key queue) has only one request in
-//! progress.
+//! refusal, so they see it only when the command times out. No later command on the same key can overtake the retry,
+//! because a [lane](super::redis) (per-key queue) has only one request in progress.
 
 use core::time::Duration;
 
@@ -40,9 +39,9 @@ impl Connections {
         Some(ClientWork::Request(request))
     }
 
-    /// Schedules a retry of the refused request at index `item` of `call`. Returns true if the retry is scheduled, in
-    /// which case the caller must discard the refusal. Returns false if no copy of the request was kept, or if the
-    /// retry would come after the request's timeout.
+    /// Schedules a retry of a refused request, number `item` in the batch `call`. Returns true on success; the caller
+    /// must then discard the refusal. Returns false if no copy of the request was kept, or if it would time out before
+    /// the retry.
     pub(super) fn repeat_later(&mut self, call: Ticket, item: u16, after: Option<Duration>, now: Instant) -> bool {
         let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
             return false;

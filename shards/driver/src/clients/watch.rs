@@ -1,8 +1,8 @@
-//! Passes `CHANGES` requests, which wait for notifications about keys, to the protocol core of their connection's
-//! shard, and encodes the replies.
+//! Handles `CHANGES` requests, with which clients wait for keys to change. Passes each request to the protocol core of
+//! the connection's shard, and encodes the reply.
 //!
 //! Such a request is a long poll that waits for seconds, so it is not tracked like other requests. It is excluded from
-//! latency metrics and from the request memory limit, and the protocol core bounds its memory instead. It only counts
+//! latency metrics and from the request memory limit; the protocol core bounds its memory instead. It only counts
 //! towards its connection's requests in flight.
 
 use rondo_protocol::now::Instant;
@@ -16,7 +16,7 @@ use super::codec::Codec;
 use super::{ClientWork, Connections};
 
 impl Connections {
-    /// True if the connection's protocol version has watches.
+    /// True if the connection's protocol version supports watching keys for changes.
     pub(super) fn has_watches(&self, client: Ticket) -> bool {
         let codec = self.all.get(client).map(|connection| connection.codec);
         matches!(codec, Some(Codec::Binary { version }) if WATCH_SINCE_VERSION <= version)

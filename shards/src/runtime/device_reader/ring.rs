@@ -23,7 +23,7 @@ use crate::runtime::{sleep, spawn_detached};
 
 pub(in crate::runtime) struct Ring {
     reads: RefCell<ReadRing>,
-    /// The ring's epoll registration, which wakes the executor when a read completes.
+    /// Keeps the io_uring registered with epoll, so that a completed read wakes the executor.
     _polled: Polled<OwnedFd>,
     completions: Completions,
     /// The time until which all reads are delegated to the kernel's worker threads.
@@ -72,7 +72,8 @@ impl Ring {
         }
     }
 
-    /// Pops a finished read. Reads that were short or interrupted are queued again for the next submission.
+    /// Returns the next finished disk read, if any. A short or interrupted read is not returned, but queued for
+    /// resubmission.
     pub(super) fn pop(&self) -> Option<Finished> {
         let mut reads = self.reads.borrow_mut();
         loop {
@@ -92,7 +93,8 @@ impl Ring {
         }
     }
 
-    /// Schedules another submission after a short pause, in case nothing else wakes the event loop.
+    /// Retries the io_uring submission after a short pause. A timer is needed because nothing else may wake the event
+    /// loop.
     fn retry_soon(self: &Rc<Ring>) {
         if self.is_retry_planned.replace(true) {
             return;

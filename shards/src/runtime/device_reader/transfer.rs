@@ -49,7 +49,7 @@ pub(super) struct Finished {
     pub(super) read: Ticket,
     pub(super) bytes_wanted: usize,
     pub(super) buffer: Buffer,
-    /// The number of valid bytes in `buffer`.
+    /// The number of bytes read into `buffer`, or the read's error.
     pub(super) outcome: Result<usize, Errno>,
 }
 

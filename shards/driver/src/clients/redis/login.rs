@@ -1,4 +1,5 @@
-//! Admits Redis clients: by their addresses when they connect, later by their logins.
+//! Access control for Redis clients. A client's address is checked when it connects, and its credentials when it logs
+//! in.
 
 use core::net::SocketAddr;
 
@@ -19,8 +20,8 @@ pub struct RedisGreeting {
 }
 
 impl RedisGreeting {
-    /// Describes a new Redis connection and determines whether it needs a login. For `is_open`, see
-    /// [`Entrance::is_open`].
+    /// Describes a new Redis connection and determines whether it needs a login. `is_open` is true if the node allows
+    /// remote clients without a login; see [`Entrance::is_open`].
     pub fn new(from: SocketAddr, to: SocketAddr, access: &Access, is_open: bool) -> RedisGreeting {
         let entrance = Entrance { is_local: is_same_machine(to.ip(), from.ip()), is_encrypted: false, is_open };
         RedisGreeting { from, to, needs_login: access.admit(entrance, None).is_err() }

@@ -78,29 +78,28 @@ struct RedisConnection {
     input: Input,
     /// The next command, which cannot begin yet.
     held: Option<Held>,
-    /// The rest of a transaction whose commands are carried out one after the other.
+    /// The remaining commands of a transaction that runs one command at a time, not as one atomic change.
     transaction: Option<Box<Transaction>>,
     sequence: Sequence,
     lanes: Lanes,
     task: Option<Task>,
     replies: ReplyQueue,
-    /// True if no further command is parsed until all earlier ones are answered.
+    /// True while parsing of new commands is paused until all earlier commands are answered.
     is_exclusive: bool,
-    /// The state needed to undo a pending `EXEC`: its command number, and the Redis session as it was before. That
-    /// session is restored if the transaction is not applied.
+    /// The command number of a pending `EXEC`, and a copy of the Redis session from before it. The copy is restored if
+    /// the transaction is not applied.
     rollback: Option<(u32, Box<RespSession>)>,
-    /// The topology epoch in which the Redis command `WATCH` read its key.
+    /// The epoch (topology version) at the time when the Redis command `WATCH` read its key.
     watch_epoch: u64,
-    /// The deadline until which the held command waits for its keyspace to exist.
+    /// When the connection's next command stops waiting for its keyspace to be created.
     keyspace_until: Option<Instant>,
-    /// The deadline until which the connection's next request waits for request memory to become available.
+    /// When the connection's next request stops waiting for the shard's request memory to free up.
     room_until: Option<Instant>,
     /// True if the connection is queued to be woken at the next tick.
     awaits_tick: bool,
-    /// True if an event has occurred that may let the connection continue, after a command or request had to wait.
+    /// True if the connection should retry a blocked command or request, because an event may have unblocked it.
     is_woken: bool,
-    /// True if the connection has finished parsing commands for now, and is submitting their per-key operation queues
-    /// as requests.
+    /// True while the connection submits its queued commands as requests, after it has parsed the available input.
     is_sending: bool,
     /// The number of other replicas that have acknowledged the connection's last write, as reported by `WAIT`.
     replicas: i64,
@@ -111,11 +110,11 @@ struct RedisConnection {
 enum Held {
     /// A parsed command that waits for all earlier commands.
     Arguments(Arguments),
-    /// A command that waits for its keyspace, or for earlier commands that it must follow.
+    /// A command that is blocked until its keyspace exists, or until the earlier commands that it depends on are done.
     Step(Step),
-    /// The keys of a multi-key command that have not yet been added to their per-key queues (lanes).
+    /// The rest of a multi-key command: the keys whose operations are not queued yet.
     Items(Box<PendingItems>),
-    /// Malformed input, with the error, if any, to send as the last reply.
+    /// The input is malformed. Holds the error to send as the connection's last reply, if any.
     Malformed(Option<String>),
 }
 
@@ -164,8 +163,8 @@ impl RedisConnection {
         self.lanes.has_space() && self.room_until.is_none() && (self.replies.is_empty() || !is_behind_replies)
     }
 
-    /// True if too many reply bytes are queued behind the oldest unanswered command. The connection then sends only one
-    /// request at a time, and prefers the key with the oldest waiting command.
+    /// True if too many reply bytes are queued behind the oldest unanswered command. The connection then sends one
+    /// request at a time, preferring the oldest waiting command.
     fn is_congested(&self) -> bool {
         CONNECTION_BYTES_MAX <= self.replies.bytes_behind_first()
     }

@@ -10,7 +10,7 @@ use rondo_redis::{Joined, KeyCommand, KeyState, Moment, Protocol, Reply};
 
 use super::texts::{REPLY_TOO_LONG, append_error};
 
-/// Reorder buffer for replies, with one slot for each command whose reply is not sent yet.
+/// Reorder buffer that releases a Redis connection's replies in command order. It has one slot for each unsent reply.
 #[derive(Debug, Default)]
 pub(super) struct ReplyQueue {
     /// The sequence number, on its connection, of the oldest command in the reply queue.
@@ -56,7 +56,7 @@ impl ReplyQueue {
         self.bytes
     }
 
-    /// Returns the bytes of the replies that cannot be sent yet, because they wait for the reply to the oldest command.
+    /// Returns the total size of the buffered replies that are blocked behind the oldest unanswered command.
     pub(super) fn bytes_behind_first(&self) -> usize {
         self.bytes - self.slots.front().map_or(0, Slot::bytes)
     }
@@ -178,8 +178,8 @@ impl Slot {
 }
 
 impl Parts {
-    /// Stores the reply for one key of a multi-key command. If that would make the command's combined reply too large,
-    /// stores an error instead. Returns the length of `reply` in either case.
+    /// Stores the reply for one key of a multi-key command. If the combined reply would become too large, stores an
+    /// error instead. Always returns the original length of `reply`.
     fn add(&mut self, item: u32, mut reply: Vec<u8>) -> usize {
         let length = reply.len();
         if FRAME_BODY_BYTES_MAX < self.reply_bytes + length {
@@ -205,7 +205,8 @@ fn encoded(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     reply
 }
 
-/// Appends the reply of a read command, given the answer of a get that began at `now`.
+/// Evaluates a Redis read `command` on `answer`, the result of fetching its key, and appends the reply. `now` is the
+/// time when the fetch began.
 pub(super) fn append_read(command: &KeyCommand, answer: &DataReply, now: u64, reply: &mut Reply<'_>) {
     if let (KeyCommand::Get, DataReply::Found { object, .. }) = (command, answer) {
         return append_text(object, reply);
@@ -224,7 +225,7 @@ fn append_text(object: &EncodedObject, reply: &mut Reply<'_>) {
     }
 }
 
-/// The state of a key, from the answer of a get.
+/// Extracts a key's newest value and its expiry time from the answer to a get request.
 pub(super) fn state_of(answer: &DataReply) -> KeyState {
     let DataReply::Found { object, .. } = answer else { return KeyState::default() };
     let newest = object.siblings().filter(|sibling| sibling.kind.value().is_some()).last();

@@ -1,10 +1,12 @@
-//! `EVAL` and related commands. A script runs on a separate thread against the value of its key, and its change is
-//! applied only if the key still has that value.
+//! `EVAL` and related commands. A script runs on a separate thread against the value of its key. Its change is applied
+//! only if the key still has that value.
 //!
-//! A script first waits for the earlier scripts on its key ("turn" in the diagram). It then runs on the value from a
-//! get, or on the previous script's result. Its change is written with a compare-and-set ("edit" in the diagram), and
-//! the script queues again if that fails. If a script ran on the previous script's result and changed nothing, a get
-//! must confirm that value before the reply is sent.
+//! A script first waits for the earlier scripts on its key ("turn" in the diagram). Its input is either the stored
+//! value, read with a get, or the previous script's result. Its change is written with a compare-and-set ("edit" in the
+//! diagram). If that fails, the script queues again.
+//!
+//! The previous script's result may never be stored. So if a script ran on that result and changed nothing, a get must
+//! confirm the value before the reply is sent.
 //!
 //! ```text
 //! EVAL ─► turn ─► get ─► interpreter ─┬─► edit ─┬─► made: reply
@@ -62,7 +64,7 @@ pub struct ScriptCall {
     client: Ticket,
     /// The content of the key when the script begins.
     before: KeyState,
-    /// The bytes that this script run counts against the shard's memory limit for requests in progress.
+    /// The bytes charged for this script to the shard's memory limit for requests in progress.
     bytes: usize,
 }
 
@@ -104,7 +106,7 @@ impl RunningScript {
         self.key.as_ref().map(ObjectKey::token)
     }
 
-    /// The deadline for rerunning the script.
+    /// The time after which the script is not retried, even if another client has changed its key.
     fn until(&self) -> Instant {
         self.begun + REQUEST_TIMEOUT_DEFAULT
     }
@@ -178,8 +180,8 @@ impl RedisClient<'_> {
         let (client, protocol) = (self.state.client, self.state.session.protocol());
         let script = self.state.script()?;
         let task = Arc::clone(&script.task);
-        // If the value has expired since it was read, the script still sees it. Its compare-and-set then fails, and the
-        // script runs again.
+        // Never let the script see the value as expired, even if it has expired since the read. In that case the
+        // script's compare-and-set fails, and the script runs again.
         let time = before.time_of_reading(now.wall.millis());
         let key = ScriptKey {
             key: task.key().cloned(),
@@ -205,9 +207,12 @@ impl RedisClient<'_> {
         })))
     }
 
-    /// Handles the end of a script's run in the interpreter. If the script has changed its key, the change is written
-    /// next, or the script queues to run again. Otherwise its `reply` is sent, after a confirming read if the script
-    /// ran on another script's result.
+    /// Handles the interpreter's result for a script.
+    ///
+    /// - If the script changed its key, the change is written next. A script that ran outside the key's queue joins the
+    ///   queue and runs again instead.
+    /// - Otherwise `reply` is sent. If the script's input was another script's result, a read must first confirm that
+    ///   input.
     fn finish_run(&mut self, ScriptCall { before, key, bytes, .. }: ScriptCall, reply: Option<Vec<u8>>) {
         self.uncount_script(bytes);
         let Some(reply) = reply else { return self.fail_busy() };
@@ -218,8 +223,8 @@ impl RedisClient<'_> {
                 self.state.take_next(ScriptStep::Change { before, after: key.state });
             }
             (true, _) if script.until() <= self.now => self.fail_task(CONTENDED),
-            // The script changed nothing when run on another script's result, but does change the stored value, so it
-            // must queue again.
+            // The script changed the key, but ran outside the key's queue because it was expected only to read. It must
+            // queue and run again.
             (true, _) => self.join_turns(),
             (false, _) => {
                 if let Some(key) = &script.key {
@@ -234,8 +239,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Continues the connection's script with the `answer` to its last request, which was either a read of its key or
-    /// the compare-and-set of its result.
+    /// Continues the connection's script once its last request is answered. That request was either a read of the key
+    /// or the compare-and-set that writes the script's change.
     pub(super) fn continue_script(&mut self, answer: &DataReply) {
         let protocol = self.state.session.protocol();
         let Some(script) = self.state.script() else { return };
@@ -297,8 +302,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Counts a script of `bytes` bytes as a request in progress, against the limits of its connection and of the
-    /// shard. A script counts while it waits for its key or for the interpreter.
+    /// Charges a script of `bytes` bytes to the request limits of its connection and of the shard. The charge applies
+    /// while the script waits for its key or for the interpreter.
     fn count_script(&mut self, bytes: usize) {
         self.connections.request_bytes += bytes;
         let connection = self.connection();
@@ -355,8 +360,8 @@ impl RedisConnection {
     /// Lets this connection's script proceed, because it is next in the queue for its key.
     fn take_turn(&mut self, turn: ScriptTurn) {
         let Some(script) = self.script() else { return };
-        // A script under `WATCH` cannot reuse the previous script's result, because only a read returns the key's
-        // version.
+        // A script under `WATCH` must check the key's version, which only a read returns. So it cannot run on the
+        // previous script's result.
         let base = turn.base.filter(|_| script.task.watched().is_none());
         (script.place, script.is_on_result) = (turn.place, base.is_some());
         self.take_next(base.map_or(ScriptStep::Read, ScriptStep::Run));

@@ -48,22 +48,22 @@ pub(super) enum TaskProgress {
 }
 
 impl RedisClient<'_> {
-    /// Starts a multi-step Redis command: a script, key listing or flush. The connection's later commands wait until a
-    /// key listing or flush has ended. They wait for a script only if it is inside a multi-key transaction.
+    /// Starts a multi-step Redis command: a script, key listing or flush. A key listing or flush blocks the
+    /// connection's later commands until it ends. A script does so only inside a multi-key transaction.
     pub(super) fn begin_task(&mut self, kind: TaskKind, next: Option<FollowUp>) {
         debug_assert!(self.state.task.is_none(), "a connection has one task at a time");
         self.state.is_exclusive |= !matches!(kind, TaskKind::Script(_)) || self.state.transaction.is_some();
         self.state.task = Some(Task { number: self.state.replies.push().number, kind, next });
     }
 
-    /// Advances the connection's multi-step command (a script, key listing or flush), and returns its next request for
-    /// the caller to carry out. Requests of a key listing or flush wait while the connection is at its limits. The
-    /// steps of a script ignore those limits.
+    /// Advances the connection's multi-step command (a script, key listing or flush). Returns the next request for the
+    /// caller to execute. A key listing or flush waits while the connection is at its request limits; a script does
+    /// not.
     pub(super) fn continue_task(&mut self, now: Now) -> Option<ClientWork> {
         let task = self.state.task.as_mut()?;
         match task.next.take() {
-            // Script steps ignore the connection's limits, so that a client that reads no replies cannot delay other
-            // clients' scripts.
+            // Scripts bypass the connection's request limits. Otherwise a client that stops reading replies could stall
+            // its script, and with it other clients' scripts on the same key.
             Some(FollowUp::Script(step)) => return self.take_script_step(step, now),
             Some(FollowUp::Requests(requests)) => {
                 if let Some(call) = self.call_for(&requests) {
@@ -76,8 +76,8 @@ impl RedisClient<'_> {
         has_item.then(|| self.connections.next_item(self.state.client, self.now))?
     }
 
-    /// Builds the record that tracks `requests`, the next requests of the connection's script, key listing or flush,
-    /// until they are answered. If the shard has no memory for the requests, fails that command and returns `None`.
+    /// Creates the `Call` that tracks `requests` until they are answered. They are the next step of the connection's
+    /// script, key listing or flush. If the shard has no memory for them, fails that command and returns `None`.
     pub(super) fn call_for(&mut self, requests: &[DataRequest]) -> Option<Call> {
         let (first, number) = (requests.first()?, self.state.task.as_ref()?.number);
         let (kind, bytes) = (RequestKind::of(first), requests.iter().map(DataRequest::payload_bytes).sum());

@@ -59,8 +59,8 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         }
         Refusal::NotEnoughReplicas | Refusal::HintsFull if is_read => "NOREPLICAS Not enough good replicas to read.",
         Refusal::NotEnoughReplicas | Refusal::HintsFull => "NOREPLICAS Not enough good replicas to write.",
-        // The keyspace is known to exist, or the request would not have started. So this refusal means a missing
-        // permission.
+        // `UnknownKeyspace` can only mean a missing permission here, because the request was started only after its
+        // keyspace was found.
         Refusal::UnknownKeyspace if is_read => "NOPERM this user has no permission to read this keyspace",
         Refusal::UnknownKeyspace => "NOPERM this user has no permission to write to this keyspace",
         Refusal::ClockSkew => "READONLY this node's clock differs too much from the other nodes",

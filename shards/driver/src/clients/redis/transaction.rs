@@ -1,5 +1,5 @@
-//! Implements `EXEC`. A transaction on a single register is applied as one atomic change. Any other transaction runs
-//! its commands one after the other.
+//! Implements `EXEC`. A transaction on one key of a register (linearizable) keyspace is applied as one atomic change.
+//! Any other transaction runs its commands one after the other.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ impl RedisClient<'_> {
     ) -> Progress {
         let register = keyspace.filter(|keyspace| keyspace.policy == ConflictPolicy::Register);
         let principal = self.connection().principal;
-        // A tombstone sweep since the `WATCH` may have removed an absent key's record, and with it the evidence of
-        // intervening writes.
+        // If tombstones were purged since the `WATCH`, an absent key may have been written and deleted in between
+        // without leaving a trace.
         let may_be_swept = self.state.watch_epoch < view.sweeps.swept.epoch;
         match (transaction.scope(), transaction.watch(), register) {
             (_, WatchState::Failed, _) => self.reply(|reply| reply.null_array()),
@@ -51,7 +51,7 @@ impl RedisClient<'_> {
             {
                 self.reply(|reply| reply.null_array());
             }
-            // Even a transaction that only reads is an edit, which needs the right to write.
+            // An atomic transaction is sent as a write request, so it needs write permission even if it only reads.
             (TransactionScope::OneKey { key, .. }, watch, Some(keyspace))
                 if *watch != WatchState::Nothing || is_allowed(view, principal, &keyspace.name, KeyAccess::Write) =>
             {
@@ -90,8 +90,8 @@ impl RedisClient<'_> {
                 return BEGUN;
             }
         };
-        // If the transaction changes session state, later commands must wait, because they depend on whether it is
-        // applied.
+        // If the transaction changes the session state, block later commands. The state that they must see depends on
+        // whether the transaction is applied.
         self.state.is_exclusive = before.is_some();
         self.state.rollback = before.map(|before| (self.state.replies.next_number(), before));
         if has_scripts {
@@ -109,7 +109,8 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    /// Parses the commands of a single-key transaction. Commands without a key are applied to the session immediately.
+    /// Parses the commands of a single-key transaction. Commands that use no key, such as `SELECT`, take effect on the
+    /// session immediately.
     fn parse_all(&mut self, transaction: Transaction, now: Now, view: &ClusterView) -> Result<Vec<Queued>, String> {
         let (mut all, mut bytes, mut scripts) = (Vec::new(), 0, 0);
         for arguments in transaction {

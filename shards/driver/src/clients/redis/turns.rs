@@ -43,13 +43,13 @@ struct KeyTurns {
     /// True if the last script on this key did not change it. The scripts that wait for the key may then run
     /// concurrently.
     is_read: bool,
-    /// The number of scripts' writes to this key that are sent but not yet answered.
+    /// The number of in-flight writes that scripts have sent for this key.
     changing: usize,
-    /// The content that the key will have once the scripts' pending writes are applied. `None` means that the next
-    /// script has to read the key. The content's memory is already counted as part of the pending write.
+    /// The content that the key will have once the scripts' pending writes are applied. `None` if the next script has
+    /// to read the key. This memory is already charged to the pending write.
     result: Option<KeyState>,
-    /// Identifies the current chain of script writes to this key, in which each write builds on the result of the
-    /// previous one. Incremented when a write fails.
+    /// A generation counter, incremented when a script's write to this key fails. Within one generation, each write
+    /// builds on the result of the previous one.
     series: u32,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct WaitingScript {
 /// The state of a script in the queue of its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum ScriptPlace {
-    /// The script is not in the queue, so no other script waits for it.
+    /// The script is not in its key's queue, so it blocks no other script.
     #[default]
     Alone,
     Waiting,
@@ -99,8 +99,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Removes and returns the oldest waiting script of a key that is no longer in use, with the script's permission to
-    /// run. The permission holds [`ScriptPlace::Alone`] if the script may run concurrently with others.
+    /// Dequeues the next script that may run: the oldest one waiting for a key that has become free. Also returns the
+    /// script's permission to run, which holds [`ScriptPlace::Alone`] if it may run concurrently with others.
     pub(super) fn next(&mut self) -> Option<(WaitingScript, ScriptTurn)> {
         while let Some(key) = self.free.pop() {
             if let Some(turns) = self.keys.get_mut(&key)
@@ -117,8 +117,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Lets the next script run on `key`, because the current script has sent its write. `result` is the content being
-    /// written, on which the next script runs. Returns the current script's new state in the key's queue.
+    /// Releases `key` to the next script, after the current script has sent its write. `result` is the content being
+    /// written, and becomes the next script's input. Returns the current script's new queue state.
     pub(super) fn pass(&mut self, key: &ObjectKey, place: ScriptPlace, result: KeyState) -> ScriptPlace {
         let (ScriptPlace::Turn { series }, Some(turns)) = (place, self.keys.get_mut(key)) else { return place };
         turns.is_taken = false;
