@@ -39,8 +39,8 @@ struct Open {
     request: DataRequest,
 }
 
-/// Pending operations, grouped by their first-choice target (node and shard), their kind and their TTL. Each group has
-/// a list of targets, in the order in which to try them, and a list of operations.
+/// Pending operations, grouped for sending. The map key is the first-choice destination (node and shard), the operation
+/// kind and the TTL. The map value is the list of destinations to try, in order, and the group's operations.
 type Groups = AHashMap<(Option<Target>, BatchKind, Option<Duration>), (Vec<Target>, Vec<Open>)>;
 
 /// A group of operations that are sent together in one protocol frame.
@@ -51,8 +51,8 @@ struct Chunk {
     items: Arc<[DataRequest]>,
 }
 
-/// A callback that decides whether to keep the outcome of the operation at the given index. See
-/// [`Client::batch_within`](crate::Client::batch_within).
+/// A callback that lets the caller limit the memory of batch results. It gets an operation's index and outcome, and
+/// returns false to drop the outcome. See [`Client::batch_within`](crate::Client::batch_within).
 pub(crate) type Admit<'a> = &'a mut (dyn FnMut(usize, &mut Outcome) -> bool + Send);
 
 /// Runs the operations until each has succeeded, failed permanently or timed out. Records them in the client's metrics.
@@ -132,8 +132,8 @@ async fn attempt_all(
                     }
                 }
                 let result = result.and_then(|outcome| admitted(*place, outcome, admit));
-                // Store the result even if a retry follows. It remains the final result unless a later one is more
-                // informative.
+                // Store the result even if the operation will be retried. A retry's result replaces it only if
+                // `says_more` finds the new one more informative.
                 if attempt == 1 || says_more(&result, &results[*place], is_read) {
                     results[*place] = result;
                 }
@@ -170,23 +170,26 @@ fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outc
     Err(Error::Refused { refusal: Refusal::Busy, retry_after: None })
 }
 
-/// Returns true if a retry's `result` should replace the earlier attempt's result, `before`. It should, with two
-/// exceptions. A deadline error does not replace an earlier error. For a write, "nothing changed" does not replace "the
-/// write may have happened".
+/// Decides whether the `result` of a retry replaces `before`, the result of the earlier attempt. Returns true except in
+/// two cases:
+///
+/// - Both are errors, and the new one only says that the deadline has passed.
+/// - The earlier error says that a write may have been applied, and the new one says that nothing changed.
 fn says_more(result: &Result<Outcome, Error>, before: &Result<Outcome, Error>, is_read: bool) -> bool {
     let (Err(error), Err(before)) = (result, before) else { return true };
     let is_over = matches!(error, Error::NotSent | Error::Refused { refusal: Refusal::DeadlinePassed, .. });
     !is_over && (is_read || error.changed() == Changed::Perhaps || before.changed() == Changed::Nothing)
 }
 
-/// Prepares to retry a register change that was refused with `NotRemembered`. A register remembers its recent clients
-/// to detect duplicate changes. The refusal means that it has forgotten too many of them to check this change.
+/// Prepares to retry a conditional write to a register after the refusal `NotRemembered`. To detect duplicate writes, a
+/// register keeps a list of its recent clients. The refusal means that too many entries were evicted to check this
+/// write.
 ///
-/// No earlier attempt of the change can have been applied, so it is safe to send it again. This function reads the key
-/// and returns the request with the fresh causal context, which proves to the register that the change is new.
+/// Resending is safe, because no earlier attempt can have been applied. This function reads the key and returns the
+/// request with the fresh causal context. That context proves to the register that the write is not a duplicate.
 ///
-/// Returns `Err(None)` if the read failed. Returns `Err(Some(conflict))` if the change requires a version that has been
-/// replaced.
+/// Returns `Err(None)` if the read failed. Returns `Err(Some(conflict))` if the write expects a version that has since
+/// been replaced.
 async fn look_again(
     pool: &Arc<Pool>,
     request: DataRequest,
@@ -211,8 +214,9 @@ async fn look_again(
     Ok(DataRequest::Change { key, options: on_the_wire, change })
 }
 
-/// Validates an operation and builds its request. In a register keyspace a put or delete becomes a change: conditional
-/// on the context's version if there is a context, otherwise unconditional.
+/// Validates an operation and builds its request. In a register keyspace, a put or delete is sent as an atomic
+/// `Change`. With a causal context, it applies only if the key still has the context's version. Without one, it always
+/// applies.
 fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<DataRequest, BadInput> {
     options.check()?;
     let routing = pool.routing();

@@ -372,7 +372,8 @@ impl Driver {
         let handle = runtime.handle().clone();
         let (sender, dropped) = oneshot::channel::<()>();
         std::thread::Builder::new().name("rondo-client".to_owned()).spawn(move || {
-            // Run until the sender is dropped. The resulting error is the signal to stop.
+            // Drive the runtime until `sender` is dropped. `dropped` then returns an error, which is the expected way
+            // to stop.
             let _ = runtime.block_on(dropped);
         })?;
         Ok(Driver { handle, _ends_when_dropped: sender })

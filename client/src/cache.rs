@@ -1,9 +1,10 @@
 //! Client-side cache of recent get results.
 //!
-//! Serves gets that set [`Options::max_staleness`](crate::Options::max_staleness). An entry is served while it is
-//! younger than that bound. A write through this client invalidates it.
+//! Only gets that set [`Options::max_staleness`](crate::Options::max_staleness) use the cache, and only for entries
+//! younger than that limit. Writing a key through this client invalidates its entry.
 //!
-//! Holds one result per key, with the consistency level of its request. Reads no clock: time is an argument.
+//! The cache holds one result per key, together with the consistency level at which it was read. It never reads a
+//! clock: callers pass in the time.
 
 use core::time::Duration;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,14 +40,14 @@ impl Default for CacheBounds {
 /// The key of a cache entry: the keyspace name and the key.
 pub(crate) type Name = (Bytes, Bytes);
 
-/// The consistency level and quorum kind of a get.
+/// How consistent a read is: its consistency level, and whether its quorum is strict or sloppy.
 type Strength = (Level, QuorumKind);
 
 /// The cache that a client and its clones share.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    /// Whether the cache has ever been searched. While this is false the cache is empty, so writes skip the
-    /// invalidation and its mutex.
+    /// Whether any get has used the cache yet. Until then the cache is empty, so writes need not lock it to invalidate
+    /// entries.
     is_used: AtomicBool,
     slices: Mutex<Shelves>,
     pub(crate) watched: WatchedCache,
@@ -59,7 +60,7 @@ struct Shelves {
     bounds: CacheBounds,
     new: CacheSlice,
     old: CacheSlice,
-    /// Gets in flight, by key.
+    /// The reads in flight after a cache miss, by key. Concurrent readers of a key can share such a read.
     asked: AHashMap<Name, Asked>,
     /// The sequence number of the latest get that missed the cache.
     number: u64,
@@ -74,7 +75,7 @@ struct CacheSlice {
 #[derive(Clone, Debug)]
 struct Entry {
     strength: Strength,
-    /// When the get that returned this cached result was sent. The age of the result is measured from this time.
+    /// The time at which the request for this result was sent. The entry's age is measured from this time.
     asked_at: Duration,
     /// When the first of the cached values expires (TTL). The entry is invalid from then on.
     expires_at: Duration,
@@ -94,15 +95,15 @@ struct Asked {
 pub(crate) enum CacheLookup<'a> {
     /// A hit: the cached result is recent enough.
     Answer(Get),
-    /// Another caller's get for this key is in flight, and is recent enough to share. The channel delivers the result
-    /// of that get. If the channel closes without a result, this caller must send a get itself.
+    /// Another caller is already reading this key, and its request is recent enough to share. Its result arrives on
+    /// this channel. If the channel closes without a result, this caller must read the key itself.
     Coming(watch::Receiver<Option<Get>>),
     /// A miss: the caller must send the get and report its result.
     Nothing(CacheMiss<'a>),
 }
 
-/// A handle to the get that a caller sends after a cache miss. Other callers that read the same key may wait for its
-/// result.
+/// Represents the read that a caller must send after a cache miss. Concurrent readers of the same key can wait for that
+/// read instead of sending their own.
 #[derive(Debug)]
 pub(crate) struct CacheMiss<'a> {
     cache: &'a Cache,
@@ -163,9 +164,9 @@ impl Cache {
 }
 
 impl CacheMiss<'_> {
-    /// Caches the result of the get and passes it to waiting readers. `now` and `wall` are the monotonic and the
-    /// wall-clock time of the reply. The result is not cached if the key was written meanwhile, because it may predate
-    /// that write.
+    /// Completes a cache miss: caches `get`, and passes it to the callers that wait for it. If the key was written
+    /// during the read, `get` may be stale and is not cached. `now` and `wall` give the reply's arrival time on the
+    /// monotonic clock and the wall clock.
     pub(crate) fn answered(self, get: &Get, now: Duration, wall: SystemTime) {
         let expires_at = expiry_of(get, now, wall);
         let mut slices = self.cache.lock();
@@ -240,8 +241,8 @@ fn bytes_of((keyspace, key): &Name, Entry { get, .. }: &Entry) -> usize {
     CACHE_ENTRY_BYTES + keyspace.len() + key.len() + get.context.as_bytes().len() + values
 }
 
-/// Returns when the first value of `get` expires, on the same monotonic clock as `now`. `wall` is the wall-clock time
-/// that corresponds to `now`.
+/// Converts the earliest expiry time in `get` from wall-clock time to monotonic time. `now` and `wall` are the current
+/// time on the monotonic clock and the wall clock.
 pub(crate) fn expiry_of(get: &Get, now: Duration, wall: SystemTime) -> Duration {
     now.saturating_add(get.expires_at.map_or(Duration::MAX, |at| at.duration_since(wall).unwrap_or_default()))
 }

@@ -23,7 +23,8 @@ impl Channel {
         let bytes = stream.try_read_buf(&mut sealed)?;
         let received = tls.receive(&sealed, |opened| session.receive(opened));
         if received.is_err() {
-            // Sends the TLS alert if possible. The caller gets the receive error either way.
+            // Try to send the TLS alert that tells the node about the error. If that fails too, still return the
+            // receive error.
             let _ = tls.send(&mut Vec::new(), &mut Waitless(stream));
         }
         received.map(|()| bytes)

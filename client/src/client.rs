@@ -111,9 +111,10 @@ impl Client {
         Ok(Client { pool: Arc::new(Pool::connect(login, seeds, None, policy).await?) })
     }
 
-    /// Connects to the node `neighbour` at `address` and sends every request there first, regardless of the key's
-    /// owner. For programs that run next to one node and may be unable to reach the others. Other nodes are tried if
-    /// the neighbour refuses a request or is unreachable.
+    /// Connects like a sidecar: sends every request first to one node, whichever node owns the key. That node has the
+    /// id `neighbour` and listens at `address`. Other nodes are tried if it refuses a request or is unreachable.
+    ///
+    /// Use this in a program that runs next to one node and may be unable to reach the others.
     ///
     /// # Errors
     /// The node does not answer.
@@ -212,9 +213,10 @@ impl Client {
 
     /// Like [`Client::batch`], but lets the caller limit the memory that results use.
     ///
-    /// `admit` is called with the index and the outcome of each get, and of each change that was not made, as soon as
-    /// the outcome arrives. If `admit` returns false, the outcome is dropped, and the result is [`Refusal::Busy`]. The
-    /// values in an outcome are slices of a larger receive buffer; `admit` may replace them with copies.
+    /// The callback `admit` gets an operation's index and outcome as soon as the outcome arrives. It is called for
+    /// every get, and for every register change that was not applied. If it returns false, the outcome is dropped, and
+    /// the operation fails with [`Refusal::Busy`]. The values in an outcome are slices of a larger receive buffer;
+    /// `admit` may replace them with copies.
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub async fn batch_within(
         &self,
@@ -349,8 +351,8 @@ impl Client {
             if let Some(get) = told.ok().and_then(|told| told.ok()?.clone()) {
                 return Ok(get);
             }
-            // The in-flight get that this call waited for was abandoned, perhaps because its timeout was shorter. Loop
-            // again: the next reader sends its own get.
+            // This call was waiting to share another caller's read, but that caller gave up, perhaps because of a
+            // shorter timeout. Loop again, so that one of the waiting callers sends a new read.
         }
     }
 

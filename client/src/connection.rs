@@ -122,7 +122,7 @@ impl Connection {
         }
         match tokio::time::timeout_at(deadline + ANSWER_GRACE, answer).await {
             Err(_) => Err(Error::NoAnswer { address: self.address.clone(), waited: asked_at.elapsed() }),
-            // The task ends without replying only if the runtime is shutting down.
+            // The connection's task dropped the reply channel. This happens only when the tokio runtime shuts down.
             Ok(Err(_)) => Err(lost(&self.address, "the client was shut down")),
             Ok(Ok(answer)) => answer,
         }
@@ -152,7 +152,7 @@ struct Opening {
     channel: Channel,
     session: Session<Waiter>,
     out: Vec<u8>,
-    /// The instant from which the connection's protocol state, `session`, measures all times.
+    /// The zero point of the connection's clock. Times are passed to `session` relative to this instant.
     began_at: Instant,
 }
 
@@ -351,7 +351,8 @@ impl Task {
 
     fn failure(&self, error: SessionError) -> Error {
         match error {
-            // A stopping node has not started any request that it left unanswered.
+            // The node is shutting down. It never started the requests that it left unanswered, so report them as
+            // refused.
             SessionError::Rejected { code: ErrorCode::Stopping, .. } => {
                 Error::Refused { refusal: Refusal::Stopping, retry_after: None }
             }
@@ -389,8 +390,8 @@ fn hand_over(waiter: Waiter, answer: AnyAnswer, address: &Arc<str>) {
     let answer = match answer {
         AnyAnswer::Public(Answer::NotUnderstood(error)) => Err(match error.code {
             ErrorCode::PeerTooOld | ErrorCode::TooManyConnections => Error::request_refused(address, error.message),
-            // Assume that the unknown opcode is `KEYS`: it is the only request that is sent to released node versions
-            // that might not support it.
+            // Assume that the unknown opcode is `KEYS`. Of the requests that an older release may not know, only `KEYS`
+            // is ever sent to it.
             ErrorCode::UnknownOpcode => Error::request_refused(address, "this node cannot list keys yet: upgrade it"),
             code => Error::Rejected { address: address.clone(), reason: format!("{code:?}: {}", error.message).into() },
         }),

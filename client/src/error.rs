@@ -121,24 +121,25 @@ pub enum BadInput {
     NoAddress,
 }
 
-/// The prefix of the reason in [`Error::Rejected`] when a node has refused the login. The cases of that error are told
-/// apart by prefixes, because new `Error` variants would break programs that match the enum exhaustively.
+/// The prefix of the `reason` in [`Error::Rejected`] that marks a refused login. Prefixes are used instead of separate
+/// `Error` variants, because a new variant would break programs that match the enum exhaustively.
 const LOGIN_REFUSED: &str = "login refused: ";
 /// The prefix of the reason in `Error::Rejected` when this client has refused a node.
 const NODE_REFUSED: &str = "not connected: ";
 /// The prefix of the reason in `Error::Rejected` when a node's version is too old for the request.
 const REQUEST_REFUSED: &str = "refused: ";
 
-/// Why a connection could not be opened. If several nodes fail for different reasons, the reason that is declared last
-/// in this enum is reported.
+/// Why a connection could not be opened. The variants are in ascending priority: if several nodes fail for different
+/// reasons, the highest is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum NotOpened {
-    /// The client refused this node; other nodes may be acceptable.
+    /// The client refused to use this node, for example because of an invalid certificate. Other nodes may be
+    /// acceptable.
     NodeRefused,
     /// The node is unreachable and may come back.
     Unreachable,
-    /// The node refused the login. The other nodes would refuse it too, unless a partition has left a node with an
-    /// outdated list of users.
+    /// The node refused the login. Other nodes would normally refuse it too. They differ only if a network partition
+    /// has left one with an outdated list of users.
     LoginRefused,
 }
 
@@ -167,8 +168,8 @@ impl Error {
         Error::Rejected { address: address.clone(), reason: format!("{NODE_REFUSED}{reason}").into() }
     }
 
-    /// Builds the error for a request that is not supported by the node at `address`, or by another node that the
-    /// request needs. The connection stays open.
+    /// Builds the error for an unsupported request. Support is lacking either on the node at `address` or on another
+    /// node involved in the request. The connection stays open.
     pub(crate) fn request_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{REQUEST_REFUSED}{reason}").into() }
     }
@@ -178,7 +179,7 @@ impl Error {
         Error::request_refused(&format!("keyspace {}", keyspace.escape_ascii()).into(), reason)
     }
 
-    /// Converts the error of the read step of an operation that reads and then writes. The converted error reports
+    /// Converts an error from the read phase of a read-modify-write operation. The returned error reports
     /// [`Changed::Nothing`], because the write was never sent.
     pub(crate) fn of_read(self) -> Error {
         match &self {

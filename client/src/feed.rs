@@ -45,8 +45,8 @@ pub struct Feed {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FeedEvent {
-    /// The state of a key. It is never older than the state last reported for that key, even after a resume, but the
-    /// same state can be reported twice.
+    /// Reports the state of a key. A key's reported state never goes back in time, even when the feed resumes from a
+    /// cursor. The same state may be reported twice.
     Key {
         /// The key, without its keyspace.
         key: Bytes,
@@ -62,14 +62,14 @@ pub enum FeedEvent {
         /// The position from which the feed can resume. Store it only after the earlier events have been applied.
         cursor: FeedCursor,
     },
-    /// The feed has advanced to a later cursor. This event occurs at most five times a second, and about every ten
-    /// seconds on an idle cluster.
+    /// Reports a new position (cursor) from which the feed can resume. This event occurs at most five times a second,
+    /// and about every ten seconds on an idle cluster.
     Progress {
         /// The position from which the feed can resume. Store it only after the earlier events have been applied.
         cursor: FeedCursor,
-        /// The time up to which the feed is complete, on this process's clock. If a strict majority of replicas
-        /// acknowledged a write before this time, the feed has already delivered an event that covers the write. The
-        /// time does not advance while keys move between nodes.
+        /// The feed is up to date as of this time, on the local clock. Events already delivered reflect every write
+        /// that a strict majority of replicas acknowledged before it. The time does not advance while keys move between
+        /// nodes.
         current: Option<std::time::Instant>,
     },
 }
@@ -87,7 +87,7 @@ impl Default for FeedWanted {
 }
 
 impl FeedWanted {
-    /// Returns the defaults: all keys, starting with a listing of their current states.
+    /// Returns the default settings: the feed covers all keys, and first reports the current state of each.
     pub fn new() -> FeedWanted {
         FeedWanted::default()
     }
@@ -107,23 +107,25 @@ impl FeedWanted {
         self
     }
 
-    /// Resumes after `cursor`, which must come from a feed with the same keyspace, prefix and part.
+    /// Resumes an earlier feed after the position `cursor`. That feed must have had the same keyspace, `prefix` and
+    /// `part` settings.
     #[must_use]
     pub fn cursor(mut self, cursor: impl Into<Option<FeedCursor>>) -> FeedWanted {
         self.cursor = cursor.into();
         self
     }
 
-    /// Skips the initial listing of the keys, so that the feed covers only the writes that begin after its first
-    /// [`FeedEvent::Progress`]. Has no effect if a cursor is set.
+    /// Skips the initial snapshot of all keys. The feed then reports only writes that begin after its first
+    /// [`FeedEvent::Progress`] event. Has no effect if the feed resumes from a cursor.
     #[must_use]
     pub fn from_now(mut self, is_from_now: bool) -> FeedWanted {
         self.is_from_now = is_from_now;
         self
     }
 
-    /// Sets the feed's target memory use, in bytes. The default is 32 MiB. The feed needs at least 40 KiB plus one
-    /// value for each shard of the cluster. With less memory, a feed is slower and repeats more events.
+    /// Sets the feed's target memory use, in bytes. The default is 32 MiB. A smaller target makes the feed slower and
+    /// causes more duplicate events. The feed always needs at least 40 KiB plus one value for each shard of the
+    /// cluster.
     #[must_use]
     pub fn memory(mut self, bytes: usize) -> FeedWanted {
         self.memory_bytes = bytes;
@@ -214,7 +216,7 @@ impl Feed {
         self.cursor_error
     }
 
-    /// Limits the memory used by values that have arrived but that the program has not consumed yet; see
+    /// Limits the memory of received values that the application has not consumed yet; see
     /// [`Watch::share_memory`](crate::Watch::share_memory).
     pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Feed {
         self.exchange.memory = Some(ValueMemory::new(bytes));

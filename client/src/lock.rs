@@ -1,13 +1,14 @@
 //! A distributed lock with an automatically renewed lease and a fencing token.
 //!
-//! The lock is a register with a TTL, whose value names its holder. Acquiring it takes three changes:
+//! The lock is a register (a key with atomic conditional writes). Its value names the holder, and its TTL is the lease.
+//! Acquiring it takes three atomic writes:
 //!
 //! 1. Put the holder's name if the register is absent.
 //! 2. Add 1 to the keyspace's counter, [`FENCE_KEY`]. The sum is the fencing token.
 //! 3. Renew the lease if the register still has the holder's name.
 //!
-//! The third step proves that the holder had the lock throughout the second. Without it, a client that pauses after the
-//! first step until its lease expires would get a higher token than its successor.
+//! Step 3 proves that the client held the lock throughout step 2. Without it, a client could pause after step 1, lose
+//! its lease, and then get a higher token than the next holder.
 
 use core::time::Duration;
 use std::hash::{BuildHasher, RandomState};
@@ -128,11 +129,11 @@ impl Client {
     }
 }
 
-/// Watches the lock `name` until it might be free. If the watch fails, for example because the nodes run version 0.1.0,
-/// sleeps for one backoff delay instead.
+/// Waits until the lock `name` may be free, by watching its key. If the watch fails, sleeps for one backoff delay
+/// instead. For example, nodes of version 0.1.0 do not support watches.
 async fn until_free(watch: &mut Watch, name: &[u8], backoff: &mut Backoff) {
-    // Force a fresh read, because the lock may have been taken and released since the last event without producing a
-    // new one.
+    // Force a fresh read. Another client may have acquired and released the lock since the last event. The watch would
+    // then see no change, and would never report that the lock is free.
     watch.repeat(name);
     loop {
         match watch.next().await {
@@ -155,8 +156,8 @@ impl Lock {
         self.valid_until.has_changed().is_ok() && Instant::now() < *self.valid_until.borrow()
     }
 
-    /// Returns a future that completes when the lock is lost. The lock counts as lost one second before another client
-    /// can acquire it. There is no such margin if the lock's key was deleted.
+    /// Returns a future that completes when the lock is lost. As a safety margin, it completes one second before
+    /// another client can acquire the lock. There is no margin if another client deletes the lock's key.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut valid_until = self.valid_until.clone();
         async move { while valid_until.changed().await.is_ok() {} }
@@ -187,8 +188,8 @@ impl Lease {
         if keyspace.ttl_max.is_some() {
             return unsuitable("locks need a keyspace without ttl-max, because their counter must not expire");
         }
-        // Hash the process id and the time to make the holder's name unique, because a forked process inherits the keys
-        // of `RandomState`.
+        // Make the holder's name unique. `RandomState` alone is not enough, because a forked process inherits its seed.
+        // So also hash the process id and the time.
         let (process, now) = (std::process::id(), Instant::now());
         let holder = format!("pid {process} {:016x}", RandomState::new().hash_one((process, now))).into();
         let options = options.clone().context(Context::default()).ttl(duration);
@@ -244,7 +245,8 @@ impl Lease {
         let was_held = is_released && Instant::now() < *valid_until.borrow();
         drop(valid_until);
         if !is_released {
-            // The rest of the lease is the holder's time to stop its work, so the key must stay until the release.
+            // The lock counts as lost, but the holder may need the rest of the lease to stop its work. So do not delete
+            // the key until the holder releases the lock.
             let _ = released.await;
         }
         match self.change(Condition::Value(self.holder.clone()), Action::Delete).await {

@@ -94,7 +94,8 @@ impl Login {
         if authorities.is_empty() {
             return Err(CaFileError::NoCertificate { found: describe(text) });
         }
-        // Prefers AES-128: its handshake uses SHA-256, which CPUs accelerate, so it is cheaper for both sides.
+        // Prefer the AES-128 cipher suite. Its handshake uses SHA-256, which CPUs accelerate, so it is cheaper for both
+        // client and node.
         let mut library = library::default_provider();
         library.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         let mut config = ClientConfig::builder_with_provider(Arc::new(library))
@@ -106,9 +107,9 @@ impl Login {
         Ok(Login { tls: Some(Arc::new(config)), ..self })
     }
 
-    /// Asks each node to present the certificate signed by the cluster's own CA (see `rondo cluster ca`), even if the
-    /// node's `tls-cert` setting names another certificate. Call it after [`Login::trust_pem`]; it has no effect
-    /// without TLS.
+    /// Asks each node for its cluster-issued TLS certificate, even if its `tls-cert` setting names a different one.
+    /// That certificate is signed by the CA that `rondo cluster ca` prints. Call this after [`Login::trust_pem`]; it
+    /// has no effect without TLS.
     #[must_use]
     pub fn request_cluster_certificate(mut self) -> Login {
         if let Some(config) = &mut self.tls {
@@ -131,8 +132,8 @@ impl Login {
         self.tls.clone()
     }
 
-    /// True if this login may be sent on a connection from `own` to `peer`. A password never leaves the machine
-    /// unencrypted.
+    /// Returns true if it is safe to send this login from the local address `own` to `peer`. A password may be sent
+    /// only over TLS or within one machine.
     pub fn may_be_sent(&self, own: IpAddr, peer: IpAddr) -> bool {
         self.user.is_none() || self.tls.is_some() || is_same_machine(own, peer)
     }

@@ -39,7 +39,8 @@ impl RequestKind {
     }
 }
 
-/// The values of the label `outcome`. They match those of the node's metric `rondo_requests_total`.
+/// How a request ended, as reported in the metric label `outcome`. The server's metric `rondo_requests_total` uses the
+/// same label values.
 #[derive(Clone, Copy, Debug)]
 enum RequestOutcome {
     Done,

@@ -90,11 +90,11 @@ impl Options {
         self
     }
 
-    /// Declares that applying this write twice is harmless, so that the client may retry it after an unknown outcome.
+    /// Marks writes as idempotent, so that the client may retry one whose outcome is unknown.
     ///
-    /// That holds in a last-write-wins keyspace if the key has no concurrent writer: the retry is a later write of the
-    /// same value. With two writers, a retry can restore an overwritten value. In a siblings keyspace it can leave the
-    /// value as two siblings. The default is therefore false.
+    /// This is safe in a last-write-wins keyspace if the key has only one writer: the retry just writes the same value
+    /// again. With two writers, a retry can bring back an overwritten value. In a siblings keyspace, it can store the
+    /// value twice, as two siblings. The default is therefore false.
     #[must_use]
     pub fn repeatable(mut self, is_repeatable: bool) -> Options {
         self.is_repeatable = is_repeatable;
@@ -122,14 +122,14 @@ impl Options {
         self
     }
 
-    /// Makes the client watch the cached keys that are read with [`Options::max_staleness`], to keep them fresh. A get
-    /// then costs no request, and each change of the key costs one. Changes become visible within milliseconds. If
-    /// nodes fail, `max_staleness` still bounds the age of a result. Set `max_staleness` to a few seconds, because the
-    /// watch polls each replica three times in that period.
+    /// Keeps cached keys fresh by watching them for changes. Applies to keys read with [`Options::max_staleness`]. A
+    /// get then needs no request; instead, the client reads the key once each time it changes. Changes become visible
+    /// within milliseconds. If nodes fail, `max_staleness` still bounds the age of a result. Set `max_staleness` to a
+    /// few seconds, because the watch polls each replica three times in that period.
     ///
     /// Up to 1,024 keys and 16 MiB of values are watched per keyspace. A key stays watched for a minute after its last
-    /// get. A watch reads a strict majority. It therefore does not serve a get that asks for all replicas or for an
-    /// explicit replica count above one.
+    /// get. Watches read from a strict majority of replicas. They therefore do not serve gets whose consistency level
+    /// is `All` or an explicit count above one.
     #[must_use]
     pub fn watched(mut self, is_watched: bool) -> Options {
         self.is_watched = is_watched;
@@ -160,8 +160,8 @@ impl Options {
         Ok(())
     }
 
-    /// Converts these options to the form in which they are sent. The deadline and the TTL are added later: the
-    /// deadline by the connection's session, and the TTL for each operation.
+    /// Converts these options to their wire format, without the deadline and the TTL. The connection adds the deadline
+    /// later, and each operation adds its own TTL.
     pub(crate) fn on_the_wire(&self) -> RequestOptions {
         RequestOptions { level: self.level, quorum: self.quorum, ..RequestOptions::default() }
     }

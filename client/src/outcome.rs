@@ -67,7 +67,8 @@ impl Get {
 /// The result of a put or delete, which is durable on `receipt.answered` replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written {
-    /// The context for the next write of this key. Empty if it did not fit into a batch reply.
+    /// The causal context to pass with the next write of this key. It is empty if the write was part of a batch and the
+    /// reply had no space for it.
     pub context: Context,
     /// How the request was executed: the coordinating node, the topology epoch, and how many replicas were required and
     /// answered.
@@ -82,11 +83,11 @@ pub struct Written {
 #[must_use = "a change is not made if the register held something else: look at `is_made`"]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// True if the change was applied. False if its condition failed or its `Add` action was impossible; in that case
-    /// nothing was written.
+    /// True if the change was applied. If false, nothing was written: either the condition failed, or an `Add` found a
+    /// non-integer value or would overflow.
     pub is_made: bool,
-    /// After a successful `Add` action, the sum as decimal digits. If the change was not applied, the register's
-    /// current value.
+    /// The register's value, in two cases. After a successful `Add`, it is the new sum in decimal digits. After a
+    /// change that was not applied, it is the current value.
     pub value: Option<Bytes>,
     /// The context for the next write of this key.
     pub context: Context,
@@ -208,9 +209,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Converts the outcome to the kind of operation that the caller requested. This is needed because a put or delete
-    /// in a register keyspace is sent as a register change. `is_change` is false for such a put or delete. An applied
-    /// change then becomes `Written`, and a conflict (an outdated context) becomes the error `BadContext`.
+    /// Converts the outcome back to the kind of operation that the caller requested. In a register keyspace, a put or
+    /// delete is sent as a `Change`; pass `is_change` as false for those. An applied `Change` then becomes `Written`.
+    /// One that failed because of an outdated causal context becomes the error `BadContext`.
     pub(crate) fn for_whom(self, is_change: bool) -> Result<Outcome, Error> {
         match self {
             Outcome::Change(Change { is_made: false, .. }) if !is_change => {

@@ -23,8 +23,8 @@ use crate::retry::{RetryBudget, RetryPolicy};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
 
-/// Holds the connection to one target (a shard of a node), if there is one. The first caller opens the connection while
-/// other callers wait for the mutex.
+/// A shared slot for the connection to one shard of a node; `None` until it is opened. The first caller opens the
+/// connection while the others wait on the mutex.
 pub(crate) type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 #[derive(Debug)]
@@ -38,16 +38,16 @@ pub(crate) struct Pool {
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     places: Mutex<AHashMap<Target, Place>>,
-    /// For each target, the connections that are reserved for `CHANGES` requests, the long polls of watches and feeds.
-    /// Each request in progress holds a reference to the `Place` that stores its connection.
+    /// The dedicated connections for long polls (`CHANGES` requests) of watches and feeds, by node and shard. Each
+    /// pending long poll holds a clone of its connection's `Place`, so the reference count shows the load.
     watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
     /// Addresses that recently failed or timed out.
     shunned: Mutex<AHashMap<Arc<str>, Shunned>>,
     routing: RwLock<Arc<Routing>>,
     refreshed_at: Mutex<Option<Instant>>,
     budget: Mutex<RetryBudget>,
-    /// The client ids that no register change is using at the moment, each with its next sequence number. Registers use
-    /// the id and the number to detect duplicate changes.
+    /// A pool of idle client ids for register writes, each with its next sequence number. Registers use the id and the
+    /// number to detect duplicate writes.
     changers: Mutex<Vec<(u64, u64)>>,
     pub(crate) started_at: Instant,
 }
@@ -57,14 +57,14 @@ pub(crate) struct Pool {
 struct Shunned {
     until: Instant,
     time: Duration,
-    /// The connection error, if the node refused the login or the client refused the node. While the address is being
-    /// avoided, this error is returned without reconnecting.
+    /// The error to return, without reconnecting, while this address is avoided. It is set only if the node refused the
+    /// login or the client refused to use the node.
     rejection: Option<Error>,
 }
 
 impl Pool {
-    /// Creates a pool by connecting to the first of `seeds` that answers. If `neighbour` (the node to try first for
-    /// every key) is set, `seeds` holds that node's address.
+    /// Creates a pool by connecting to the first address in `seeds` that answers. `neighbour` optionally names a node
+    /// to try first for every key. In that case, `seeds` must hold that node's address.
     pub(crate) async fn connect(
         login: Login,
         seeds: Vec<Arc<str>>,
@@ -95,7 +95,8 @@ impl Pool {
                         started_at: Instant::now(),
                     });
                 }
-                // Trying another node would give the same error or hide this node's misconfiguration.
+                // Do not try the next seed. It would either reject the login too, or succeed and hide that this node is
+                // misconfigured.
                 Err(error @ Error::Rejected { .. }) => return Err(error),
                 Err(error) => last = error,
             }
@@ -136,8 +137,8 @@ impl Pool {
         targets
     }
 
-    /// Sends to the first reachable target. Skipping an unreachable one is not a retry, because nothing was sent to it.
-    /// Recently failed addresses are tried last.
+    /// Sends the request `ask` to the first of `targets` that is reachable, trying recently failed addresses last.
+    /// Moving on from an unreachable target does not count as a retry, because nothing was sent to it.
     pub(crate) async fn ask_first(
         self: &Arc<Pool>,
         targets: &[Target],
@@ -148,7 +149,8 @@ impl Pool {
             targets.iter().partition(|target| self.is_shunned(&target.address));
         let mut last = Error::BadInput(BadInput::NoAddress);
         for target in likely.into_iter().chain(last_resorts) {
-            // Once a node has refused the login, do not wait for nodes that are probably dead.
+            // If a node has already refused the login, skip the addresses that failed recently. They are probably down,
+            // and trying them would only delay the error.
             if last.not_opened() == Some(NotOpened::LoginRefused) && self.is_shunned(&target.address) {
                 continue;
             }
@@ -176,8 +178,9 @@ impl Pool {
             self.refresh_later();
         }
         match &answer {
-            // A hung node still accepts requests, so every request for its keys would wait for the full timeout. Try
-            // the node last for as long as this caller waited, so that at most half of the time is lost waiting for it.
+            // A hung node still accepts requests, so each request for its keys would wait for the full timeout. So
+            // prefer other nodes for as long as this request waited. At most half of the time is then spent waiting for
+            // the hung node.
             Err(Error::NoAnswer { waited, .. }) => self.shun(&target.address, (*waited).max(ADDRESS_SHUNNED), None),
             Err(Error::ConnectionLost { .. }) => self.shun(&target.address, ADDRESS_SHUNNED, None),
             Err(_) | Ok(_) => {}
@@ -200,8 +203,8 @@ impl Pool {
         if let Some(rejection) = self.rejection(&target.address) {
             return Err(rejection);
         }
-        // Fail fast if another caller failed to connect while this one waited for the slot. If every waiting caller
-        // tried in turn, the last one would wait for all of their timeouts.
+        // Fail fast if another caller failed to connect while this one waited for the mutex. Otherwise each waiting
+        // caller would try in turn, and the last would wait for all of their timeouts.
         if !was_shunned && self.is_shunned(&target.address) {
             return Err(unreachable(&target.address, "a recent attempt to connect to this node failed"));
         }
@@ -238,9 +241,9 @@ impl Pool {
         places.entry(target.clone()).or_default().clone()
     }
 
-    /// Chooses the connection to `target` for another `CHANGES` (long poll) request, and returns the `Place` that
-    /// stores it. Adds a connection if all are full. If the limit on connections is reached too, returns the last one,
-    /// where the request waits in the queue.
+    /// Chooses a connection to `target` for a new long poll (`CHANGES` request), and returns its slot. Adds a
+    /// connection if all existing ones are full. If no more may be added, returns the last connection, and the request
+    /// queues there.
     pub(crate) fn watch_place(&self, target: &Target) -> Place {
         let mut all = lock(&self.watch_places);
         let places = all.entry(target.clone()).or_default();
@@ -265,9 +268,9 @@ impl Pool {
         lock(&self.shunned).insert(address.clone(), Shunned { until: Instant::now() + time, time, rejection });
     }
 
-    /// Marks an unreachable address, so that it is tried after all others. The mark lasts twice as long with each
-    /// consecutive failure, because attempts to connect are expensive. A powered-off machine does not refuse
-    /// connections, so each attempt waits for the connect timeout.
+    /// Makes the client avoid an unreachable address for a while, by trying all others first. The period doubles with
+    /// each consecutive failure, because connection attempts can be slow: with a powered-off machine, each one waits
+    /// for the full connect timeout.
     fn shun_unreachable(&self, address: &Arc<str>) {
         let time = match lock(&self.shunned).get(address) {
             Some(Shunned { until, time, .. }) if Instant::now() < *until => *time,
@@ -308,8 +311,8 @@ impl Pool {
         self.refresh_later_at(None);
     }
 
-    /// Refreshes the topology in the background, like `refresh_later`, but asks the target `first` before the other
-    /// nodes.
+    /// Refreshes the topology in the background, at most once per `REFRESH_INTERVAL_MIN`. If `first` is given, that
+    /// node is asked before the others.
     pub(crate) fn refresh_later_at(self: &Arc<Pool>, first: Option<Target>) {
         let now = Instant::now();
         let mut refreshed_at = lock(&self.refreshed_at);
@@ -357,15 +360,14 @@ impl Pool {
         may_retry.then_some(after)
     }
 
-    /// Takes a client id and sequence number, which together identify a register change. Concurrent changes need
-    /// different ids: when a register sees a higher sequence number for an id, it treats that id's earlier change as
-    /// abandoned.
+    /// Takes a client id and sequence number from the pool. Together they identify one write to a register. Concurrent
+    /// writes need different ids, because a register treats a write as abandoned once it sees the same id with a higher
+    /// number.
     pub(crate) fn take_changer(&self) -> (u64, u64) {
         lock(&self.changers).pop().unwrap_or_else(|| (RandomState::new().hash_one(self.started_at), 0))
     }
 
-    /// Makes a client id available again after the register change that used it has ended. The id is stored with its
-    /// next sequence number.
+    /// Returns a client id to the pool after its register write has ended, and increments the id's sequence number.
     pub(crate) fn put_back_changer(&self, (name, number): (u64, u64)) {
         lock(&self.changers).push((name, number + 1));
     }

@@ -49,8 +49,8 @@ impl RetryPolicy {
         (is_safe && may_help).then(|| self.wait(error, attempt, random))
     }
 
-    /// Exponential backoff with full jitter, but at least the delay that the server requested. The first retry is
-    /// immediate if the failure is specific to one node.
+    /// Returns the delay before the next attempt: exponential backoff with full jitter, but at least the delay that the
+    /// server requested. The first retry is immediate if the failure is specific to one node.
     fn wait(&self, error: &Error, attempt: usize, random: u64) -> Duration {
         if attempt == 1 && is_the_nodes_own_trouble(error) {
             return Duration::ZERO;
@@ -139,7 +139,7 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// Credits the budget for a first attempt: a fifth of a retry.
+    /// Adds a fifth of a retry to the budget. Call it once for each new request, but not for retries.
     pub fn deposit(&mut self) {
         self.add(DEPOSIT_MILLIS);
     }
@@ -157,7 +157,8 @@ impl RetryBudget {
         true
     }
 
-    /// The number of retries available, excluding the time-based refill since the last withdrawal.
+    /// The number of retries left in the budget. The budget also refills over time, but that refill is only added by
+    /// the next call of `withdraw`.
     pub fn retries_left(&self) -> u64 {
         self.millis_of_retries / RETRY_MILLIS
     }

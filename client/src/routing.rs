@@ -46,7 +46,7 @@ impl Routing {
         Ok(Routing { cluster_id, epoch, sync, troubles: Troubles::default(), extras: None, ring, nodes, keyspaces })
     }
 
-    /// Adds the health information that the node sent together with this topology.
+    /// Attaches the health information that the node sent in the same handshake as this topology.
     pub(crate) fn with_health(self, troubles: Troubles, extras: Option<HelloExtras>) -> Routing {
         Routing { troubles, extras, ..self }
     }
@@ -61,18 +61,20 @@ impl Routing {
         self.epoch
     }
 
-    /// The repair progress of the node that sent this topology: how far it had caught up with the other replicas.
+    /// How far anti-entropy repair had brought the sending node up to date with the other replicas. The sending node is
+    /// the one that supplied this topology.
     pub fn sync(&self) -> SyncState {
         self.sync
     }
 
-    /// The problems that the node reported in the handshake that delivered this topology. Empty for protocol version 1.
+    /// The health problems of the node that supplied this topology, as reported in its handshake. Empty for protocol
+    /// version 1.
     pub fn troubles(&self) -> Troubles {
         self.troubles
     }
 
-    /// The software version of the node that sent this topology, and what that node knows about the problems of other
-    /// members. `None` if that node runs version 0.1.0.
+    /// Extra handshake data from the node that supplied this topology: its software version, the backup age, and the
+    /// health problems reported by other members. `None` if that node runs version 0.1.0.
     pub fn extras(&self) -> Option<&HelloExtras> {
         self.extras.as_ref()
     }
@@ -97,8 +99,8 @@ impl Routing {
         &self.ring
     }
 
-    /// Returns the targets for a vnode, best first: its shard on each node of the preference list. Nodes without a
-    /// known address are skipped.
+    /// Returns the destinations for requests to `vnode`, best first. For each node of the preference list, this is the
+    /// shard that owns `vnode`. Nodes without a known address are skipped.
     pub fn targets(&self, vnode: VNode) -> impl Iterator<Item = Target> {
         self.ring.preference_list(vnode).iter().filter_map(move |id| {
             let address = self.node(*id)?.client_addr.clone()?;
@@ -106,7 +108,7 @@ impl Routing {
         })
     }
 
-    /// Returns the target for `vnode` on the node `id`, which is reachable at `address`.
+    /// Returns the request destination on node `id`: its `address`, and the shard that owns `vnode` there.
     pub(crate) fn target_at(&self, id: NodeId, address: Arc<str>, vnode: VNode) -> Target {
         let shards = self.node(id).and_then(|node| node.shards);
         Target { address, shard: shards.map(|shards| shard_of(vnode, shards)) }
@@ -117,17 +119,17 @@ impl Routing {
         self.nodes.iter().filter_map(|node| node.client_addr.as_ref())
     }
 
-    /// Returns true if this topology should replace `current`. If their epochs differ, the higher epoch wins. Within
-    /// the same epoch, this topology wins if two conditions hold: its node details differ from those of `current`, and
-    /// it has the address and shard count of at least as many nodes.
+    /// Returns true if this topology should replace `current`. The higher topology version (epoch) wins. With equal
+    /// epochs, this topology wins if its node list differs and is at least as complete. Completeness is the number of
+    /// nodes whose address and shard count are known.
     pub fn is_better_than(&self, current: &Routing) -> bool {
         let is_known = |node: &&TopologyNode| node.client_addr.is_some() && node.shards.is_some();
         let known = |routing: &Routing| routing.nodes.iter().filter(is_known).count();
         if self.epoch != current.epoch {
             return self.epoch > current.epoch;
         }
-        // A restart can change an address or shard count within an epoch. Accept that unless fewer nodes would be
-        // known.
+        // A restart can change a node's address or shard count without changing the epoch. Accept such an update,
+        // provided that it has these details for at least as many nodes.
         known(self) >= known(current) && self.nodes != current.nodes
     }
 }

@@ -41,7 +41,7 @@ impl ClientTls {
     /// A fatal TLS error, such as an invalid certificate or corrupted data. [`explain`] may give advice. A final
     /// [`ClientTls::send`] sends the alert to the node.
     pub fn receive(&mut self, mut sealed: &[u8], mut pass_on: impl FnMut(&[u8])) -> io::Result<()> {
-        // `read_tls` returns 0 after the node's `close_notify`.
+        // Stop when `read_tls` returns 0, which means that the node has closed the TLS session with `close_notify`.
         while !sealed.is_empty() && self.connection.read_tls(&mut sealed)? != 0 {
             self.connection.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
             let mut reader = self.connection.reader();
@@ -89,7 +89,8 @@ pub fn explain(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let certificate = match error {
         rustls::Error::InvalidCertificate(certificate) => certificate,
-        // The node's first bytes are not TLS. Corruption later in the stream gives a different error.
+        // This error means that the node's very first bytes were not TLS. Corruption later in the stream causes a
+        // different error.
         rustls::Error::InvalidMessage(_) => {
             return Some("the node does not support TLS: upgrade the node, or connect without a CA file".to_owned());
         }

@@ -96,8 +96,8 @@ impl Client {
         let mut update = Update {
             client: self.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
-            // Retrying the put is safe: the retry has the same context, so at worst it adds a sibling with the same
-            // value.
+            // Allow retries of the write. A retry has the same causal context, so at worst it stores the same value
+            // twice, as two siblings.
             options: options.clone().max_staleness(Default::default()).repeatable(true),
             is_register: policy == ConflictPolicy::Register,
             deadline,
@@ -125,8 +125,8 @@ impl Update {
     pub async fn commit(&mut self, value: Option<Bytes>) -> Result<bool, Error> {
         let options = self.remaining_options()?.context(self.context.clone());
         let action = match value {
-            // The key was absent, so there is nothing to delete. A delete without a context would remove values that
-            // were written after the get.
+            // The read found no value, so there is nothing to delete. Do not send the delete: without a causal context,
+            // it would remove values written since the read.
             None if self.values.is_empty() => return Ok(true),
             None if !self.is_register => return self.client.delete(&self.key, &options).await.map(|_| true),
             Some(value) if !self.is_register => return self.client.put(&self.key, value, &options).await.map(|_| true),

@@ -44,11 +44,11 @@ pub enum WatchEvent {
         /// The state, as a get returns it. It has no values if the key is absent, deleted or expired.
         get: Get,
     },
-    /// The watch is up to date as of `as_of`. If a strict majority of replicas acknowledged a write before that time,
-    /// an earlier event covers the write. This event first occurs once the watch has reported the initial state of
-    /// every key. On a healthy cluster it repeats within about 20 seconds.
+    /// The watch is up to date as of `as_of`. Events already delivered reflect every write that a strict majority of
+    /// replicas acknowledged before that time. This event first occurs after the initial state of every key has been
+    /// reported. On a healthy cluster it repeats within about 20 seconds.
     Current {
-        /// The time up to which the watch is up to date, on this process's clock.
+        /// The watch has caught up to this time, on the local clock.
         as_of: std::time::Instant,
     },
 }
@@ -128,17 +128,18 @@ impl Watch {
         self
     }
 
-    /// Sets how long the watch's future long polls wait at a replica for a change: 30 ms to 20 s, by default 20 s. An
-    /// idle watch renews its long polls this often.
+    /// Sets the long-poll timeout: how long a replica holds each request open while it waits for a change. The range is
+    /// 30 ms to 20 s, and the default is 20 s. It applies to future requests. An idle watch sends new requests this
+    /// often.
     ///
-    /// When a watch is dropped, its long polls stay at the replicas until their wait ends, and count against each
-    /// replica's limit of watches. So choose a short wait for a short-lived watch.
+    /// Choose a short timeout for a short-lived watch. After a watch is dropped, its long polls stay open until they
+    /// time out, and count against each replica's limit of watches.
     pub fn set_wait(&mut self, wait: Duration) {
         self.follower.set_wait(wait.clamp(WATCHED_WAIT_MIN, WATCH_WAIT_MAX));
     }
 
-    /// Waits for the next event, like `next`, and also returns the time as of which the event is known to be up to
-    /// date. That time is measured from the creation of the connection pool.
+    /// Like `next`, but also returns a timestamp: the event is known to be up to date as of that time. The timestamp is
+    /// relative to the creation of the connection pool.
     async fn next_with_time(&mut self) -> Result<(WatchEvent, Duration), Error> {
         let age = |time: now::Instant| time - now::Instant::default();
         loop {

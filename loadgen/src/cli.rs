@@ -36,7 +36,8 @@ pub(crate) enum Command {
     Run(TimedArguments),
     /// Find the highest rate that meets the objectives (--slo); each trial lasts --duration
     FindPeak(TimedArguments),
-    /// Measure goodput from half the peak rate up to ten times the peak. The peak is --rate, or is searched for first
+    /// Measure goodput at rates from half to ten times the peak rate. --rate gives the peak; without it, the peak is
+    /// measured first
     Step {
         #[command(flatten)]
         timed: TimedArguments,
@@ -124,11 +125,11 @@ pub(crate) struct CommonArguments {
     /// CPUs to pin the threads to, one per thread [default: not pinned]
     #[arg(long, value_name = "CPU,…", value_delimiter = ',')]
     pub(crate) cpus: Vec<usize>,
-    /// Requests in flight per connection: kept constant in a closed loop (no fixed rate), an upper limit in an open
-    /// loop (fixed rate)
+    /// Requests in flight per connection. Without a fixed rate (closed loop), exactly this many; with one (open loop),
+    /// at most this many
     #[arg(short = 'd', long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=CONNECTION_IN_FLIGHT_MAX as i64))]
     pub(crate) depth: Option<u16>,
-    /// Send each request to any node and shard instead of the owner of its key
+    /// Send each request to an arbitrary node and shard, not to the one that owns the key
     #[arg(long)]
     pub(crate) unrouted: bool,
     /// Server process whose CPU time is measured during the run; may be repeated
@@ -150,7 +151,7 @@ pub(crate) struct CommonArguments {
     /// Number of keys [default: 100000]
     #[arg(short = 'k', long, value_name = "COUNT")]
     pub(crate) keys: Option<NonZeroU64>,
-    /// Key prefix; a number of twelve digits follows it
+    /// Key prefix; each key is this prefix followed by a 12-digit number
     #[arg(long, value_name = "TEXT", default_value = "key-")]
     pub(crate) prefix: String,
 }
@@ -173,11 +174,11 @@ pub(crate) struct ValueArguments {
 /// Arguments of a timed run: rate, operation mix, duration and objectives.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArguments {
-    /// Total requests per second (open loop). For `find-peak` this is the starting rate; for `step` it is the peak
-    /// rate, which is then not searched for [default: as fast as replies arrive (closed loop)]
+    /// Total requests per second (open loop). `find-peak` starts its search at this rate. `step` takes it as the peak
+    /// rate and skips the search [default: as fast as replies arrive (closed loop)]
     #[arg(long, value_name = "PER_SECOND", value_parser = |text: &str| parse_number(text, 0.001, 1e9))]
     pub(crate) rate: Option<f64>,
-    /// How requests of an open loop arrive
+    /// How requests are spaced in time at a fixed rate (open loop)
     #[arg(long, value_enum, default_value_t = Arrivals::Even)]
     pub(crate) arrivals: Arrivals,
     /// Fraction of the requests that are reads, from 0 to 1; the rest are writes [default: 0.9]

@@ -69,7 +69,7 @@ impl Default for Input {
 }
 
 impl Connection {
-    /// Returns a disconnected connection that reconnects after a short delay.
+    /// Creates a `Connection` in the disconnected state, scheduled to reconnect after a short delay.
     pub(crate) fn apart(now: Instant) -> Connection {
         Connection::Apart { again_at: now + RECONNECT_AFTER }
     }
@@ -79,9 +79,9 @@ impl Connection {
         matches!(self, Connection::Greeting { .. })
     }
 
-    /// Starts a non-blocking connect, and registers the socket with `epoll` under `lane`, the connection's index in
-    /// this thread. A `login` of `None` means that the target is a Redis server. Resolving a host name blocks the
-    /// thread, but cluster members usually have IP addresses.
+    /// Starts a non-blocking connect, and registers the socket with `epoll`. The epoll token is `lane`, the
+    /// connection's index in this thread. `login` is `None` for a Redis server. A DNS lookup would block the thread,
+    /// but node addresses are usually IP addresses.
     pub(crate) fn open(
         target: &Target,
         login: Option<&Login>,
@@ -110,7 +110,8 @@ impl Connection {
                 ClientTls::new(login, &target.address)?
             }
         };
-        // Edge-triggered: reads drain the socket, and blocked writes resume when it becomes writable.
+        // Edge-triggered mode is safe here: reads always drain the socket, and a blocked write resumes at the next
+        // writable event.
         let events = epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
         epoll::add(epoll, &fd, epoll::EventData::new_u64(lane as u64), events)?;
         let mut hello = Vec::new();

@@ -135,7 +135,8 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Abandons the requests that satisfy `is_overdue` and returns their tags. Their replies count as late.
+    /// Abandons the requests for which `is_overdue` returns true, and returns their tags. Replies that still arrive for
+    /// them are counted in `late_answers`.
     pub(crate) fn give_up_where(&mut self, is_overdue: impl Fn(&T) -> bool) -> Vec<T> {
         match self {
             Dialogue::Rondo(session) => session.give_up_where(is_overdue),
@@ -159,7 +160,8 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Refreshes the estimate of the server's clock, which deadlines need. Does nothing for Redis.
+    /// Refreshes the estimate of the server's clock, which is used to convert request deadlines to server time. Does
+    /// nothing for Redis.
     pub(crate) fn read_clock(&mut self, now: Instant, out: &mut Vec<u8>) {
         if let Dialogue::Rondo(session) = self {
             session.read_clock(now, out);

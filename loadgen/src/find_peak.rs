@@ -57,8 +57,8 @@ pub(crate) fn find(
     Ok(peak)
 }
 
-/// Decides whether a trial passed: all objectives must be met, and nearly all requests must have been sent. Unsent
-/// requests have no latency, so the objectives alone would not detect them.
+/// Decides whether a trial run at `rate` passed. It must meet all latency and error objectives, and must have sent
+/// nearly all scheduled requests. The second check is needed because unsent requests do not show up in the latencies.
 pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     let Measured { result, verdicts, .. } = measured;
     let mut found: Vec<String> = verdicts.iter().map(|verdict| format!("{} {}", verdict.slo, verdict.found)).collect();
@@ -91,7 +91,8 @@ impl Search {
         Search { held: 0.0, missed: None, next: rate, is_second_try: false, trials: 0 }
     }
 
-    /// The next rate to try; `None` once the peak is precise enough, the trials are used up, or the rate is below 1/s.
+    /// Returns the next request rate to try, or `None` if the search is over. It ends when the result is precise
+    /// enough, the trial limit is reached, or the rate falls below one per second.
     pub(crate) fn next(&self) -> Option<f64> {
         let is_exact = self.missed.is_some_and(|missed| missed <= self.held * (1.0 + PEAK_PRECISION));
         (!is_exact && self.trials < TRIALS_MAX && self.next >= 1.0).then_some(self.next)
@@ -113,7 +114,8 @@ impl Search {
         self.next = match self.missed {
             None => self.held * 2.0,
             Some(missed) if self.held == 0.0 => missed / 2.0,
-            // Bisect at the geometric mean, because the required precision is relative.
+            // Bisect at the geometric mean, because the search ends on the ratio of the two bounds, not on their
+            // difference.
             Some(missed) => (self.held * missed).sqrt(),
         };
     }

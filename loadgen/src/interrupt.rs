@@ -21,8 +21,8 @@ pub(crate) fn listen() -> io::Result<()> {
     }
     let is_second = Arc::<AtomicBool>::default();
     for signal in [SIGINT, SIGTERM] {
-        // The order of these handlers matters: the first signal must see `is_second` as false before the next handler
-        // sets it.
+        // Register the handlers in this order. The first one exits the process if `is_second` is set, so it must run
+        // before the one that sets the flag.
         flag::register_conditional_default(signal, is_second.clone())?;
         flag::register(signal, is_second.clone())?;
         flag::register_usize(signal, SIGNAL.clone(), signal as usize)?;

@@ -6,11 +6,11 @@ use core::time::Duration;
 pub(crate) const OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Bytes per socket read: fits the CPU cache and holds many replies.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
-/// Maximum number of ready sockets that a thread serves before it checks whether scheduled requests are due to be sent.
-/// Serving more sockets would delay those requests.
+/// Maximum number of socket events handled per event-loop iteration. A larger batch would delay requests whose
+/// scheduled send time has come.
 pub(crate) const EVENTS_MAX: usize = 16;
-/// Maximum number of due requests that are batched into one write on a connection. Further requests use the next
-/// connection.
+/// Maximum number of scheduled requests that are batched into one socket write. Further requests that are due at the
+/// same time use the next connection.
 pub(crate) const TOGETHER_MAX: usize = 16;
 /// Maximum delay before the first retry.
 pub(crate) const BACKOFF_FIRST: Duration = Duration::from_millis(2);
@@ -22,10 +22,10 @@ pub(crate) const REDIS_LINE_BYTES_MAX: usize = 4096;
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The wait before a lost connection is opened again.
 pub(crate) const RECONNECT_AFTER: Duration = Duration::from_millis(100);
-/// Time within which the threads must have their first connection.
+/// How long the worker threads have to open their first connection at startup.
 pub(crate) const READY_WITHIN: Duration = Duration::from_secs(10);
-/// How often an idle thread checks for overdue replies, lost connections and the end of the run. More frequent checks
-/// would not pay: timeouts are much longer than this interval, and each check costs as much as an operation.
+/// How often an idle thread checks for timed-out requests, lost connections and the end of the run. Checking more often
+/// is not worthwhile: timeouts are much longer than this, and each check costs as much as an operation.
 pub(crate) const TICK: Duration = Duration::from_millis(20);
 /// How often a ready thread checks whether the run has started.
 pub(crate) const START_TICK: Duration = Duration::from_millis(2);
@@ -38,8 +38,8 @@ pub(crate) const ANSWERS_AFTER_INTERRUPT: Duration = Duration::from_secs(1);
 pub(crate) const REPORTS_MAX: usize = 1024;
 /// Of the keys that failed verification, at most this many are listed by name. The rest are only counted.
 pub(crate) const BAD_KEYS_SHOWN: usize = 20;
-/// If writes from two different runs began within this time of each other, they may have been applied in either order.
-/// The value is the usual request timeout.
+/// Two writes from different load generator runs count as concurrent if they began within this time of each other. The
+/// cluster may have applied them in either order. The value is the usual request timeout.
 pub(crate) const CONCURRENT_WITHIN: Duration = Duration::from_secs(2);
 /// How often the exporter moves latency samples into buckets. Until then each sample takes 16 bytes.
 pub(crate) const METRICS_UPKEEP: Duration = Duration::from_secs(1);
@@ -57,8 +57,8 @@ pub(crate) const RESULT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// If a thread is busy for more than this fraction of the time, the load generator is the bottleneck.
 pub(crate) const BUSY_SHARE_MAX: f64 = 0.97;
-/// The load generator is reported as the bottleneck if its p99 send lag exceeds this fraction of the p99 latency. Send
-/// lag is how late a request was sent.
+/// Threshold for reporting the load generator itself as the bottleneck, as a fraction of the p99 latency. It is
+/// compared with the p99 send lag (how late requests were sent).
 pub(crate) const LAG_SHARE_MAX: f64 = 0.5;
 /// Relative precision of the search for the peak rate. The search ends when the lowest failing rate is within this
 /// fraction of the highest passing rate.
@@ -69,8 +69,8 @@ pub(crate) const TRIALS_MAX: usize = 30;
 pub(crate) const SENT_SHARE_MIN: f64 = 0.98;
 /// In the `step` command, a trial rate passes only if at least this fraction of the requests is answered in time.
 pub(crate) const GOOD_SHARE_MIN: f64 = 0.98;
-/// Requests in flight per connection during the closed-loop run that precedes a search for the peak rate. The
-/// throughput of that run is the first rate that the search tries.
+/// Requests in flight per connection during the probe run before a search for the peak rate. The probe runs as fast as
+/// replies arrive, and its throughput becomes the search's starting rate.
 pub(crate) const PROBE_DEPTH: u16 = 16;
 
 /// The longest duration accepted on the command line, about 31 years. In nanoseconds it fits into 64 bits.

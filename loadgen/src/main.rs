@@ -65,7 +65,7 @@ fn main() {
     std::process::exit(status);
 }
 
-/// Runs the command. Returns true if the objectives were met and nothing is missing.
+/// Runs the subcommand. Returns true if all latency and error objectives were met and no data is missing.
 fn perform(command: Command) -> io::Result<bool> {
     match command {
         Command::Run(timed) => once(Plan::of_run(timed)?),
@@ -84,7 +84,8 @@ fn once(plan: Plan) -> io::Result<bool> {
 }
 
 impl TimedArguments {
-    /// Builds the plan for a run at `rate`; `None` means a closed loop.
+    /// Builds the plan for a run at `rate` requests per second. With `None`, requests are sent as fast as replies
+    /// arrive (closed loop).
     fn plan(&self, rate: Option<f64>) -> io::Result<Plan> {
         let mut timed = self.clone();
         timed.run.rate = rate;

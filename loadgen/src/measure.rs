@@ -59,7 +59,7 @@ fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>
     let client = metrics::unobserved(|| Client::connect_as(login, &common.addr)).map_err(|error| {
         let remedy = match &error {
             Error::Rejected { .. } if is_anonymous => LOGIN_REMEDY,
-            // The error already includes advice.
+            // This error's message already says how to fix the problem, so add no advice.
             Error::Rejected { .. } => return io::Error::other(error),
             _ => "--addr must be a node's client address (port 7600 by default)",
         };

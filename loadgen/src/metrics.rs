@@ -14,7 +14,8 @@ use crate::limits::METRICS_UPKEEP;
 use crate::tally::{Kind, Tally};
 use crate::watch::Second;
 
-/// Upper bounds of the histogram buckets, in seconds: those of a node's latency metrics, plus longer ones for outages.
+/// Upper bounds of the latency histogram buckets, in seconds. They match the server's buckets, with extra ones at the
+/// top for outages.
 const BUCKETS: [f64; 33] = [
     20e-6, 30e-6, 50e-6, 70e-6, 100e-6, 150e-6, 200e-6, 300e-6, 500e-6, 700e-6, 1e-3, 1.5e-3, 2e-3, 3e-3, 5e-3, 7e-3,
     10e-3, 15e-3, 20e-3, 30e-3, 50e-3, 70e-3, 100e-3, 150e-3, 200e-3, 300e-3, 500e-3, 700e-3, 1.0, 2.0, 5.0, 10.0,
@@ -33,14 +34,14 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<()> {
     exporter.install().map_err(|error| io::Error::other(format!("--metrics-listen {address}: {error}")))
 }
 
-/// Runs `connect` with metrics disabled. The client that it creates only fetches the topology, so its requests must not
-/// be counted as load.
+/// Calls `connect` with metrics disabled. `connect` creates a client that only fetches the topology, and those requests
+/// must not be counted as load.
 pub(crate) fn unobserved<T>(connect: impl FnOnce() -> T) -> T {
     metrics::with_local_recorder(&NoopRecorder, connect)
 }
 
-/// The handles of the load generator's Prometheus series. `rondo_load_failed_total` has no handle here, because its
-/// labels are known only when an operation fails.
+/// Handles to the load generator's Prometheus metrics. The counter `rondo_load_failed_total` is not among them, because
+/// its labels are known only when an operation fails.
 #[derive(Debug)]
 pub(crate) struct LoadMetrics {
     /// Counters of completed operations, indexed by [`Kind`].

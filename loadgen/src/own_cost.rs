@@ -1,8 +1,9 @@
-//! Measures the load generator's own CPU use and send lag, to detect when the load generator is the bottleneck.
+//! Detects when the load generator itself is the bottleneck. It measures its own CPU use, and how late it sends
+//! requests.
 //!
-//! A thread that is never idle cannot send faster, however fast the server is. The latency of a request that was sent
-//! late includes the load generator's own delay. The CPU figures come from the kernel, which counts each thread's run
-//! time and run-queue wait.
+//! Both can distort the results. A thread that is never idle caps the throughput, however fast the server is. A request
+//! that is sent late adds that delay to its measured latency. The CPU figures come from the kernel, which counts each
+//! thread's run time and run-queue wait.
 
 use core::ops::AddAssign;
 use core::time::Duration;
@@ -10,7 +11,7 @@ use core::time::Duration;
 use crate::limits::{BUSY_SHARE_MAX, LAG_SHARE_MAX};
 use crate::tally::Tally;
 
-/// CPU use of one thread, or of all threads together, during the measured window.
+/// The load generator's own CPU use during the measurement period, for one thread or for all threads together.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct OwnCost {
     pub(crate) cpu: Duration,
@@ -23,10 +24,10 @@ pub(crate) struct OwnCost {
 /// Samples a thread's scheduler statistics at the start and end of the measured window.
 #[derive(Default, Debug)]
 pub(crate) struct ThreadClock {
-    /// The thread's scheduler statistics at the start and at the end of the measured window, each with the time of the
-    /// sample.
+    /// Two timestamped samples of the thread's kernel scheduler statistics: one from the start of the measurement
+    /// period, and one from its end.
     readings: Vec<(u64, Account)>,
-    /// The time of the thread's last progress report, and its scheduler statistics at that time.
+    /// A timestamped sample of the thread's kernel scheduler statistics, taken at its last progress report.
     last: (u64, Account),
 }
 
@@ -37,8 +38,9 @@ struct Account {
 }
 
 impl ThreadClock {
-    /// Samples the thread's scheduler statistics if the measured window has just started or ended. The measured thread
-    /// must call this every few milliseconds. All times are in nanoseconds since the start of the run.
+    /// Samples the thread's kernel scheduler statistics when `now` first reaches `start` or `end` of the measurement
+    /// period. The thread must call this itself, every few milliseconds. All times are in nanoseconds since the start
+    /// of the run.
     pub(crate) fn look(&mut self, (start, end): (u64, u64), now: u64) {
         let border = [start, end].get(self.readings.len()).copied();
         if border.is_some_and(|border| border <= now) {
@@ -52,7 +54,8 @@ impl ThreadClock {
         cost_between(core::mem::replace(&mut self.last, present), present).busy_share
     }
 
-    /// Returns the CPU use in the window, or up to `now` if the window has not ended.
+    /// Returns the thread's CPU use during the measurement period `window`. If that period is not over, it is cut off
+    /// at `now`.
     pub(crate) fn finish(mut self, window: (u64, u64), now: u64) -> OwnCost {
         self.look(window, now);
         self.look((0, 0), now);

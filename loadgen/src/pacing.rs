@@ -1,10 +1,11 @@
-//! Schedules when the next request is due.
+//! Schedules the send times of requests for a run at a fixed rate (open loop).
 //!
-//! In an open loop requests arrive independently of the server's speed. Their times are therefore fixed in advance,
-//! latency counts from them, and a backlog is sent in order and never skipped. A load generator that waits for slow
-//! answers before it sends the next request would hide those delays (coordinated omission).
+//! Send times are fixed in advance, regardless of the server's speed. Latency is measured from the scheduled time.
+//! Overdue requests are sent in order and never skipped. This avoids coordinated omission, where a load generator hides
+//! delays by waiting for slow replies before it sends more.
 //!
-//! Pure: time and randomness are arguments, in nanoseconds since the start of the run.
+//! This module is pure: callers pass in the time and the random number generator. Times are in nanoseconds since the
+//! start of the run.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -19,21 +20,22 @@ pub(crate) enum Arrivals {
     Poisson,
 }
 
-/// The schedule of one thread.
+/// The schedule on which one thread sends its requests in a run at a fixed rate.
 #[derive(Clone, Debug)]
 pub(crate) struct Pacing {
     arrivals: Arrivals,
     /// Mean interval between requests, in nanoseconds.
     interval: f64,
-    /// When the first request is due, in nanoseconds since the start of the run.
+    /// The scheduled time of this thread's first request, in nanoseconds since the start of the run. It staggers the
+    /// threads.
     phase: f64,
     due: f64,
     taken: u64,
 }
 
 impl Pacing {
-    /// Creates a schedule of `rate` requests per second for thread number `thread` of `threads`. The threads are
-    /// staggered, so that their combined arrivals are even too.
+    /// Creates the send schedule for one thread, at `rate` requests per second. `thread` is its index among `threads`
+    /// threads. Each thread starts at a different offset, so that their combined requests are evenly spaced too.
     pub(crate) fn new(arrivals: Arrivals, rate: f64, thread: usize, threads: usize) -> Pacing {
         assert!(rate > 0.0, "the command line refuses a rate of {rate}");
         let interval = 1e9 / rate;
@@ -54,7 +56,8 @@ impl Pacing {
         }
         self.taken += 1;
         self.due = match self.arrivals {
-            // Computed from the count: repeated addition would accumulate rounding errors.
+            // Multiply by the request count instead of adding the interval each time, which would accumulate rounding
+            // errors.
             Arrivals::Even => self.phase + self.taken as f64 * self.interval,
             Arrivals::Poisson => self.due + random.sample::<f64, _>(Exp1) * self.interval,
         };

@@ -17,7 +17,7 @@ use crate::random;
 use crate::record::Record;
 use crate::workload::{KeyDistribution, WorkloadFile};
 
-/// The parameters of a run, shared by all threads.
+/// The parameters of one load test, shared by all threads.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) work: Work,
@@ -25,14 +25,14 @@ pub(crate) struct Plan {
     /// The credentials for the rondo cluster. `None` means that the target is a Redis server.
     pub(crate) login: Option<Login>,
     pub(crate) keys: Keys,
-    /// The workload file with the command line's overrides applied.
+    /// The workload settings: those of the workload file, overridden by command-line flags.
     pub(crate) workload: WorkloadFile,
     /// The options for written values. `None` if the command writes nothing.
     pub(crate) values: Option<ValueArguments>,
     pub(crate) nanos: PlanNanos,
-    /// Whether to simulate callers that give up. If true, an operation fails once its timeout has passed, counted from
-    /// its scheduled time. It also fails immediately if all connections are full. This prevents requests from queueing
-    /// in the load generator, where their delay would be blamed on the server.
+    /// Whether to simulate callers that give up at their timeout. If true, the timeout starts at an operation's
+    /// scheduled send time. An operation also fails immediately if all connections are full. This keeps requests from
+    /// queueing in the load generator, which would make the server look slower than it is.
     pub(crate) callers_leave: bool,
     /// The time of the interrupt, in nanoseconds since the start. No operation is started or retried afterwards.
     pub(crate) interrupted_at: OnceLock<u64>,
@@ -45,7 +45,7 @@ pub(crate) struct PlanNanos {
     pub(crate) timeout: u64,
     /// How long an operation is retried.
     pub(crate) retry_for: u64,
-    /// Start and end of the measured window, counted from the start of the run.
+    /// The start and end of the measurement period, in nanoseconds since the start of the run.
     window: (u64, u64),
 }
 
@@ -55,7 +55,8 @@ pub(crate) enum Work {
     Run(RunArguments, KeyDistribution),
     /// Writes every key once.
     Load,
-    /// Reads these keys and checks them.
+    /// Reads back the keys with these indices and checks their values. With `record`, also checks them against that log
+    /// of acknowledged writes.
     Verify { keys: Vec<u64>, record: Option<Record> },
 }
 

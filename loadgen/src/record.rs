@@ -1,9 +1,9 @@
-//! The record of acknowledged writes, against which `verify` checks the cluster.
+//! The record file: a log of acknowledged writes. The `verify` command uses it to detect lost writes.
 //!
-//! An append-only text file: `A key sequence` for an acknowledged write, `U key sequence` for one whose outcome is
-//! unknown. One thread writes each key, one write at a time, with increasing sequences. After the run a key must
-//! therefore hold its latest acknowledged write, a later one, or one with an unknown outcome. Lines lost from the end,
-//! because the generator was killed, make the check weaker but never wrong.
+//! It is an append-only text file. The line `A key sequence` logs an acknowledged write, and `U key sequence` a write
+//! whose outcome is unknown. Each key is written by only one thread, one write at a time, with increasing sequence
+//! numbers. After the run, a key must therefore hold its latest acknowledged write, a later one, or one with an unknown
+//! outcome. If the load generator is killed, the last lines may be lost. That makes the check weaker, but never wrong.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
@@ -21,18 +21,18 @@ const TITLE: &str = "rondo-loadgen record 1";
 pub(crate) struct KeyRecord {
     /// The sequence number of the key's latest acknowledged write.
     pub(crate) acknowledged: Option<u64>,
-    /// The sequence numbers of the key's latest acknowledged write and of the writes shortly before it. If verification
-    /// finds an older value, this list tells whether the value is a stale one from the recorded run or a concurrent
-    /// write by another run.
+    /// The sequence numbers of the key's latest acknowledged write and of those shortly before it. Verification uses
+    /// them when it finds a slightly older value. If that value's number is listed, the value is stale. Otherwise a
+    /// concurrent run of the load generator wrote it.
     pub(crate) recent: Vec<u64>,
     /// The sequence numbers of the key's writes whose outcome is unknown.
     pub(crate) unknown: Vec<u64>,
 }
 
 impl KeyRecord {
-    /// Returns true if the write with the number `sequence` appears to come from another, concurrent run of the load
-    /// generator. Such a write is missing from this key's record, and began at about the same time as the write with
-    /// the number `acknowledged`.
+    /// Returns true if write number `sequence` appears to come from another load generator that ran concurrently. That
+    /// is assumed if the write is not logged for this key, yet began at about the same time as write number
+    /// `acknowledged`.
     fn is_of_another_run(&self, sequence: u64, acknowledged: u64) -> bool {
         is_concurrent(sequence, acknowledged) && !self.recent.contains(&sequence)
     }
@@ -76,8 +76,8 @@ impl Record {
         self.keys.values().filter(|key| key.acknowledged.is_some()).count() as u64
     }
 
-    /// Checks the values read from a key (several if it has siblings) against its recorded writes. Every recorded value
-    /// has a stamp (verification header), so a value without one comes from another writer.
+    /// Checks the values read from a key against the log of its writes. There are several values if the key has
+    /// siblings. Every logged write has a verification header, so a value without one comes from another writer.
     pub(crate) fn judge(&self, key_index: u64, values: &[Result<Option<Stamp>, Wrong>]) -> Result<(), Wrong> {
         let (mut stamps, mut is_overwritten) = (Vec::new(), false);
         for value in values {
@@ -162,7 +162,8 @@ fn cut_unfinished_line(file: &mut File) -> io::Result<()> {
     file.set_len(from + kept as u64)
 }
 
-/// Appends the line of a write that was acknowledged, or whose outcome is unknown.
+/// Appends one line for the write log to `out`. It starts with `A` for an acknowledged write, or `U` for one whose
+/// outcome is unknown.
 pub(crate) fn append_line(is_acknowledged: bool, stamp: Stamp, out: &mut Vec<u8>) {
     let what = if is_acknowledged { 'A' } else { 'U' };
     writeln!(out, "{what} {} {}", stamp.key_index, stamp.sequence).expect("writing to memory cannot fail");

@@ -120,7 +120,8 @@ impl<T> RedisSession<T> {
         Ok(requester.map(|tag| Completed { tag, answer: Answer::Data(outcome_of(reply)) }))
     }
 
-    /// Returns the tag of the request that `reply` answers; `None` for the handshake or an abandoned request.
+    /// Matches `reply` to its request, and returns that request's tag. Returns `None` if the reply is for the handshake
+    /// or for an abandoned request.
     fn requester(&mut self, reply: Reply<'_>) -> io::Result<Option<T>> {
         if !self.is_welcome {
             self.take_welcome(reply)?;
@@ -141,7 +142,8 @@ impl<T> RedisSession<T> {
         Ok(())
     }
 
-    /// Abandons the requests that satisfy `is_overdue` and returns their tags. Their replies count as late.
+    /// Abandons the requests for which `is_overdue` returns true, and returns their tags. Replies that still arrive for
+    /// them are counted in `late_answers`.
     pub(crate) fn give_up_where(&mut self, is_overdue: impl Fn(&T) -> bool) -> Vec<T> {
         self.unanswered.iter_mut().filter_map(|asked| asked.take_if(|tag| is_overdue(tag))).collect()
     }
@@ -192,7 +194,8 @@ fn outcome_of(reply: Reply<'_>) -> Result<Outcome, Error> {
 /// Parses the first reply in `bytes` and returns it with its length; `None` if it is incomplete.
 fn first_reply(bytes: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
     let Some(end) = bytes.iter().take(REDIS_LINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
-        // The first byte reveals a wrong protocol, without waiting for the end of the line.
+        // The line is incomplete. Check its first byte anyway, to fail early if the server does not speak the Redis
+        // protocol.
         let is_possible = bytes.len() < REDIS_LINE_BYTES_MAX && bytes.first().is_none_or(|kind| b"+-:$".contains(kind));
         return if is_possible { Ok(None) } else { Err(wrong("the server's reply is not valid Redis protocol")) };
     };

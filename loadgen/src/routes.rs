@@ -6,23 +6,23 @@ use rondo_client::Routing;
 use rondo_client::routing::Target;
 use rondo_protocol::ring::{Token, VNode, VNodeBits};
 
-/// An index into the list of targets (shards of nodes). It identifies both a target and the group of connections to
-/// that target.
+/// Identifies one shard of one node, and with it this thread's group of connections to that shard. It is an index into
+/// the list of targets.
 pub(crate) type Group = usize;
 
-/// The routing table: maps each key to its connection groups, best first.
+/// The routing table: maps each key to the node shards that can serve it, best first.
 #[derive(Debug)]
 pub(crate) struct Routes {
     bits: VNodeBits,
     /// For each vnode, an index into `lists`. Empty with `--unrouted`, where there is only one list.
     lists_of_vnodes: Vec<u32>,
-    /// The distinct preference lists; many vnodes share one.
+    /// The preference lists, without duplicates. Many vnodes share the same list.
     lists: Vec<Vec<Group>>,
 }
 
 impl Routes {
-    /// Builds the table that maps keys to connections from the topology `routing`. Newly seen targets (shards of nodes)
-    /// are appended to `targets`, so that existing indices into it stay valid.
+    /// Builds the routing table from the topology `routing`. The table refers to node shards by their index in
+    /// `targets`. New shards are only appended to `targets`, so existing indices stay valid.
     pub(crate) fn new(routing: &Routing, is_routed: bool, targets: &mut Vec<Target>) -> Routes {
         let bits = routing.ring().bits();
         let mut numbers: AHashMap<Target, Group> = targets.iter().cloned().zip(0..).collect();
@@ -48,8 +48,8 @@ impl Routes {
         Routes { bits, lists_of_vnodes, lists }
     }
 
-    /// Returns the connection groups that can serve the key with this token, best first. Each group leads to one target
-    /// (a shard of a node).
+    /// Returns the node shards that can serve the key with this token, best first. Each is an index into the list of
+    /// targets.
     pub(crate) fn groups(&self, token: Token) -> &[Group] {
         let list = self.lists_of_vnodes.get(usize::from(self.bits.vnode(token).0));
         &self.lists[list.map_or(0, |list| *list as usize)]

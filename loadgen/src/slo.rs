@@ -19,7 +19,7 @@ pub(crate) struct Slo {
 enum Bound {
     /// The latency percentile `percent` must not exceed `max`, for one kind of operation or for all together.
     Latency { kind: Option<Kind>, percent: f64, max: Duration },
-    /// At most this share of the operations may fail, from 0 to 1.
+    /// The fraction of operations that fail must not exceed `share_max`, which is from 0 to 1.
     Errors { share_max: f64 },
 }
 

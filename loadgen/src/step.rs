@@ -1,8 +1,8 @@
-//! Measures goodput under overload.
+//! Measures goodput under overload. Ideally, a server keeps its peak goodput even at ten times its peak load.
 //!
-//! An answer counts only if it arrives within the timeout, because a later answer is useless to the caller. The timeout
-//! is measured from the time for which the request was scheduled. A server under ten times its peak load should keep
-//! the goodput of the peak. A request fails immediately if all connections are at their limit of requests in flight.
+//! A reply counts only if it arrives within the timeout, because a later one is useless to the caller. The timeout
+//! starts at the request's scheduled send time. A request fails immediately if all connections are at their limit of
+//! requests in flight.
 
 use comfy_table::Table;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use crate::watch::Result;
 /// The result at one offered rate.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Step {
-    /// The rate as a multiple of the peak.
+    /// The offered request rate, as a multiple of the peak rate.
     pub(crate) factor: f64,
     pub(crate) offered_per_second: f64,
     pub(crate) good_per_second: f64,
@@ -43,7 +43,8 @@ impl Step {
     }
 }
 
-/// Decides whether a trial passed: nearly all requests must be answered in time, and any objectives must be met.
+/// Decides whether a trial run at `rate` passed. Nearly all requests must be answered within the timeout, and any
+/// latency and error objectives must be met.
 pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     let (result, timeout) = (&measured.result, measured.plan.common.timeout);
     let good = result.per_second(result.measured.done_within(timeout));

@@ -21,7 +21,8 @@ pub(crate) enum Kind {
 pub(crate) struct Tally {
     /// The latency histograms, in nanoseconds, indexed by [`Kind`].
     latencies: [Histogram<u64>; Kind::ALL.len()],
-    /// A histogram of the send lag: how late requests were sent because of the load generator alone.
+    /// A histogram of how late requests were sent (send lag). It counts only delays that the load generator itself
+    /// caused.
     lags: Histogram<u64>,
     failures: BTreeMap<(Kind, &'static str), u64>,
     /// The number of gets that found no value. They count as completed, not as failed.
@@ -32,7 +33,7 @@ pub(crate) struct Tally {
     pub(crate) late_answers: u64,
     /// Connections that ended while they were in use.
     pub(crate) connections_lost: u64,
-    /// The number of requests that were scheduled within the measured window but were still unsent when it ended.
+    /// The number of requests that were scheduled for the measurement period but were still unsent at its end.
     pub(crate) behind: u64,
     /// The number of requests that were due but still unsent when the run finished.
     pub(crate) unsent: u64,
@@ -85,7 +86,7 @@ impl Tally {
         record(&mut self.latencies[kind as usize], latency);
     }
 
-    /// Records that a request was sent `lag` later than it could have been.
+    /// Records one sample of send lag: the load generator itself delayed a request by `lag`.
     pub(crate) fn record_lag(&mut self, lag: Duration) {
         record(&mut self.lags, lag);
     }
@@ -113,17 +114,17 @@ impl Tally {
         self.wrong_keys.extend(&other.wrong_keys);
     }
 
-    /// Operations of a kind that were answered.
+    /// The number of operations of the given `kind` that succeeded.
     pub(crate) fn done(&self, kind: Kind) -> u64 {
         self.latencies[kind as usize].len()
     }
 
-    /// Operations of a kind that failed.
+    /// The number of operations of the given `kind` that failed.
     pub(crate) fn failed(&self, kind: Kind) -> u64 {
         self.failures.iter().filter(|((of, _), _)| *of == kind).map(|(_, count)| count).sum()
     }
 
-    /// Operations of all kinds that were answered.
+    /// The total number of operations that succeeded.
     pub(crate) fn done_total(&self) -> u64 {
         self.latencies.iter().map(Histogram::len).sum()
     }
@@ -133,13 +134,13 @@ impl Tally {
         self.not_found * 2 > self.done(Kind::Get) + self.done(Kind::Modify)
     }
 
-    /// Operations of all kinds that were answered within `time`.
+    /// The total number of operations that succeeded with a latency of at most `time`.
     pub(crate) fn done_within(&self, time: Duration) -> u64 {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.latencies.iter().map(|latencies| latencies.count_between(0, nanos)).sum()
     }
 
-    /// Operations of all kinds that failed.
+    /// The total number of operations that failed.
     pub(crate) fn failed_total(&self) -> u64 {
         self.failures.values().sum()
     }
@@ -155,7 +156,8 @@ impl Tally {
         (all != 0).then(|| self.failed_total() as f64 / all as f64)
     }
 
-    /// The latency percentile `percent` (0 to 100) of one kind or of all; `None` if nothing was answered.
+    /// Returns the latency at percentile `percent` (0 to 100), or `None` if there are no samples. A `kind` of `None`
+    /// covers all kinds of operation.
     pub(crate) fn latency(&self, kind: Option<Kind>, percent: f64) -> Option<Duration> {
         match kind {
             Some(kind) => quantile(&self.latencies[kind as usize], percent),
@@ -168,22 +170,23 @@ impl Tally {
         }
     }
 
-    /// The latencies of a kind in seconds, and how many operations had each.
+    /// Iterates over the latency histogram for operations of the given `kind`, as `(seconds, count)` pairs.
     pub(crate) fn latencies(&self, kind: Kind) -> impl Iterator<Item = (f64, usize)> {
         recorded(&self.latencies[kind as usize])
     }
 
-    /// The send lags in seconds, and how many requests had each.
+    /// Iterates over the histogram of how late requests were sent, as `(seconds, count)` pairs.
     pub(crate) fn lags(&self) -> impl Iterator<Item = (f64, usize)> {
         recorded(&self.lags)
     }
 
-    /// The send lag percentile `percent` (0 to 100); `None` in a closed loop, which has no schedule.
+    /// Returns how late requests were sent, at percentile `percent` (0 to 100). Returns `None` for a run without a
+    /// fixed rate, where requests have no scheduled time.
     pub(crate) fn lag(&self, percent: f64) -> Option<Duration> {
         quantile(&self.lags, percent)
     }
 
-    /// The mean latency of a kind; `None` if nothing was answered.
+    /// The mean latency of operations of the given `kind`; `None` if none succeeded.
     pub(crate) fn mean(&self, kind: Kind) -> Option<Duration> {
         let histogram = &self.latencies[kind as usize];
         (!histogram.is_empty()).then(|| Duration::from_nanos(histogram.mean() as u64))

@@ -1,8 +1,8 @@
-//! The threads of the load generator. Each has its own connections and event loop; they share no mutable state.
+//! The worker threads of the load generator. Each has its own connections and event loop; they share no mutable state.
 //!
-//! Each iteration of the loop sends the due requests, waits on the sockets until the next request is due, and processes
-//! the replies. All replies from one read are processed together, and the requests that they trigger are sent with one
-//! write.
+//! Each loop iteration sends the requests whose scheduled time has come. It then waits on the sockets until the next
+//! scheduled time, and processes the replies. All replies from one socket read are processed together, and the requests
+//! that they trigger are sent with one write.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -24,7 +24,7 @@ use crate::plan::Plan;
 use crate::tally::Tally;
 use crate::worker::{Recent, Worker};
 
-/// Messages from a worker thread to [`Watch`](crate::watch::Watch), which collects the results on the main thread.
+/// A message from a worker thread to the main thread, where [`Watch`](crate::watch::Watch) collects the results.
 #[derive(Debug)]
 pub(crate) enum Report {
     /// The thread has opened its first connection and is ready to start the run.
@@ -75,7 +75,8 @@ struct Thread {
     epoll: OwnedFd,
     input: Input,
     clock: ThreadClock,
-    /// The instant from which the protocol sessions of this thread count their time.
+    /// The zero point of the clock that this thread's connections use. Times are passed to their protocol state
+    /// relative to this instant.
     began_at: Instant,
     /// The start of the run, once all threads are ready.
     started_at: Option<Instant>,
@@ -108,7 +109,8 @@ impl Thread {
     /// Connects, waits for the common start, and runs the event loop until the last operation has ended.
     fn run(mut self, reports: &flume::Sender<Report>, start: &Start) -> io::Result<Report> {
         self.open_connections(self.began_at);
-        // Waits for all handshakes: otherwise the early connections would take the late ones' share of the requests.
+        // Wait for all handshakes before starting. Otherwise the connections that opened first would get more than
+        // their share of the requests.
         while !self.worker.is_connected() || self.connections.iter().any(Connection::is_greeting) {
             self.turn()?;
         }
@@ -171,8 +173,8 @@ impl Thread {
             if self.serve(lane).is_err() {
                 self.lose(lane);
             }
-            // An open loop must send immediately to keep to its schedule. A closed loop has no schedule, so it batches
-            // its writes.
+            // At a fixed rate (open loop), send after each event to stay on schedule. Otherwise, batch the socket
+            // writes until all events are handled.
             if self.worker.is_open_loop() {
                 self.send_all();
             }
@@ -181,8 +183,8 @@ impl Thread {
         Ok(())
     }
 
-    /// Waits at most `timeout` for events. The millisecond resolution of `epoll_wait` is too coarse for due requests,
-    /// so short waits use `poll`.
+    /// Waits at most `timeout` for socket events. Short waits use `poll`, because the millisecond resolution of
+    /// `epoll_wait` is too coarse to send requests on schedule.
     fn wait(&self, events: &mut [epoll::Event], timeout: Duration) -> io::Result<usize> {
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         if timeout == TICK {
@@ -224,7 +226,7 @@ impl Thread {
                 }
             }
             Connection::Open { socket } => {
-                // The socket may have become writable.
+                // Flush pending output first, because this event may mean that the socket has become writable.
                 socket.send(&mut self.worker.lanes[lane].out)?;
                 while let Some(received) = socket.receive(&mut self.input)? {
                     let moment = Instant::now();

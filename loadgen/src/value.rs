@@ -29,8 +29,8 @@ pub(crate) enum Wrong {
     Stale,
     /// The value was written by the load generator, but its bytes are corrupted.
     Damaged,
-    /// No recorded run wrote the value. It comes from another program, a concurrent run, or a run whose values are too
-    /// short for a stamp (verification header).
+    /// The value does not come from a write that this check knows about. Its writer is another program, a concurrent
+    /// load generator, or a run whose values are too short for a verification header.
     Overwritten,
     /// The value is intact, but was written for another key.
     OfOtherKey,
@@ -49,8 +49,8 @@ impl Wrong {
     }
 }
 
-/// Generates the value for the write that `stamp` identifies, with a size drawn from `sizes`. A value too short to hold
-/// the stamp as its header consists of random bytes only.
+/// Generates the value for one write, identified by the key index and sequence number in `stamp`. Its size is drawn
+/// from `sizes`. A value too short for the verification header holds only random bytes.
 pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes) -> Vec<u8> {
     let mut random = random::stream(stamp.key_index, stamp.sequence);
     let mut value = vec![0; sizes.draw(&mut random)];
@@ -77,12 +77,12 @@ pub(crate) fn read_value(value: &[u8], key_index: u64) -> Result<Option<Stamp>, 
     if stamp.key_index == key_index { Ok(Some(stamp)) } else { Err(Wrong::OfOtherKey) }
 }
 
-/// Guesses whether a value with a wrong checksum was written by the load generator for `key_index` and then corrupted.
-/// The alternative is that another program wrote it. Returns true in these cases:
+/// Guesses whether a value with a wrong checksum is a corrupted load generator value, rather than data from another
+/// program. Returns true in any of these cases:
 ///
-/// - The value's header names that key.
-/// - Only the key field of the header is wrong.
-/// - The value begins with zeros, like a lost disk block.
+/// - The value's header contains the expected `key_index`.
+/// - The checksum matches once the header's key index is corrected.
+/// - The header is all zeros, as after a lost disk block.
 fn was_stamped(value: &[u8], key_index: u64) -> bool {
     let (checksum, rest) = value.split_at(8);
     let mut renamed = rest.to_vec();

@@ -39,7 +39,7 @@ impl Result {
     }
 }
 
-/// One second of the run, warm-up included.
+/// The statistics for one second of the run. Seconds of the warm-up have them too.
 #[derive(Clone, Debug, serde::Serialize)]
 pub(crate) struct Second {
     pub(crate) second: u64,
@@ -60,7 +60,7 @@ pub(crate) struct Watch<'a> {
     started_at: Instant,
     /// The servers' CPU time at the start and end of the measured window.
     server_cpu: Vec<Duration>,
-    /// The threads' reports for the current second.
+    /// The progress reports received from the worker threads for the current second.
     recent: Vec<Recent>,
     timeline: Vec<Second>,
     done: u64,
@@ -102,13 +102,13 @@ impl<'a> Watch<'a> {
             }
         }
         self.started_at = Instant::now();
-        // This cannot fail, because the start time is set only here.
+        // Ignore the result: `set` fails only on a second call, and this is the only call.
         let _ = threads.start.set(self.started_at);
         let (mut measured, mut took, mut own_cost) = (Tally::new(), Duration::ZERO, OwnCost::default());
         let (mut finished, mut heard_at) = (0, Instant::now());
         while finished < self.plan.threads() {
             if interrupt::is_interrupted() && !self.plan.is_interrupted() {
-                // This cannot fail, because the interrupt time is set only here.
+                // Ignore the result: `set` fails only on a second call, and it is called only here, once.
                 let _ = self.plan.interrupted_at.set(self.now());
             }
             self.look_at_cpu(self.now())?;
@@ -137,7 +137,8 @@ impl<'a> Watch<'a> {
         self.started_at.elapsed().as_nanos() as u64
     }
 
-    /// The next boundary of the measured window, in nanoseconds since the start; `None` after its end.
+    /// Returns when the measurement period starts or, once it has started, when it ends. The time is in nanoseconds
+    /// since the start of the run. Returns `None` after the period has ended.
     fn next_border(&self) -> Option<u64> {
         let (start, end) = self.plan.window();
         [start, end].get(self.server_cpu.len()).copied()
@@ -150,7 +151,8 @@ impl<'a> Watch<'a> {
         Ok(())
     }
 
-    /// The time until the next boundary of the window or the next check for signals, whichever is first.
+    /// Returns how long the main thread may sleep. It must wake when the measurement period starts or ends, and
+    /// regularly to check for signals.
     fn until_next_look(&self) -> Duration {
         let border = self.next_border().unwrap_or(u64::MAX);
         Duration::from_nanos(border.saturating_sub(self.now())).min(SIGNAL_TICK)

@@ -1,4 +1,4 @@
-//! The description of a load: keys, value sizes and shares of the operations.
+//! Describes a workload: its keys, its value sizes and its mix of operations.
 
 mod file;
 mod key_choice;

@@ -48,7 +48,7 @@ fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result
     let path_of_home = expand_home(Path::new(&path)).map_err(unfit)?;
     let file = File::open(path_of_home).map_err(|error| unfit(error.to_string()))?;
     let mut pem = Vec::new();
-    // `TextReader` also accepts UTF-16, which PowerShell uses when it saves redirected output.
+    // Read through `TextReader` to accept UTF-16 too. PowerShell writes UTF-16 when output is redirected to a file.
     TextReader::new(file).take(CA_FILE_BYTES_MAX).read_to_end(&mut pem).map_err(|error| unfit(error.to_string()))?;
     login.trust_pem(pem).map(Some).map_err(|error| unfit(error.to_string()))
 }

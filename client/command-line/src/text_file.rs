@@ -72,7 +72,8 @@ const ODD_CHARACTERS: [(char, &str, &str); 14] = [
     ('\u{2212}', "a typographic minus sign", "-"),
 ];
 
-/// Describes the first look-alike or invisible character in `text`, as a hint for a parse error.
+/// Returns a hint for a parse error if `text` has a character that is invisible or only looks like ASCII. The hint
+/// names the first such character.
 pub fn name_odd_character(text: &str) -> Option<String> {
     let (found, name, instead) = text.chars().find_map(|c| ODD_CHARACTERS.iter().find(|(odd, ..)| *odd == c))?;
     Some(format!("there is {name} (U+{:04X}); write {instead} instead", u32::from(*found)))

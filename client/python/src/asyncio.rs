@@ -68,7 +68,8 @@ impl Completions {
     }
 
     fn deliver(&self, py: Python<'_>) -> PyResult<()> {
-        // Read the wake-up byte before draining the queue, so that a result queued afterwards wakes the loop again.
+        // Read the wake-up byte first, and drain the queue second. In this order, any result that arrives after the
+        // drain wakes the event loop again.
         let _ = (&self.0.reader).read(&mut [0; 64]);
         let completed = core::mem::take(&mut *lock(&self.0.completed));
         let complete = |Completed { future, result, demand }| {
@@ -81,7 +82,8 @@ impl Completions {
                 Err(error) => future.call_method1(intern!(py, "set_exception"), (error.into_value(py),)).map(drop),
             }
         };
-        // Complete every future even if one of them raises an error, so that none is left waiting.
+        // Use `fold` so that an error does not stop the iteration: every future must be completed, or its caller would
+        // wait forever.
         completed.into_iter().map(complete).fold(Ok(()), Result::and)
     }
 }

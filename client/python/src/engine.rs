@@ -39,8 +39,8 @@ pub struct Connections {
 pub struct Engine {
     pub runtime: Arc<Runtime>,
     pub connector: Arc<Connector>,
-    /// The number of live `Demand` guards, which ask the background thread to keep the runtime running. The thread
-    /// exits when this sender is dropped.
+    /// The number of live `Demand` guards. While it is above zero, the background thread keeps the tokio runtime
+    /// running. Dropping this sender stops that thread.
     demands: watch::Sender<usize>,
     background: Thread,
     driven_at: Mutex<Instant>,
@@ -56,10 +56,11 @@ pub struct Connector {
     client: OnceCell<Client>,
 }
 
-/// A guard that makes the background thread drive the runtime continuously for as long as the guard exists.
+/// A guard that keeps the tokio runtime running between Python calls. While it exists, the background thread drives the
+/// runtime continuously.
 pub struct Demand(Arc<Engine>);
 
-/// A value that only the process that created it may use or drop.
+/// A fork-safe wrapper. Only the process that created the value can use or drop it; a forked child cannot.
 pub struct ProcessLocal<T> {
     process: u32,
     value: Option<T>,
@@ -132,8 +133,8 @@ impl Engine {
         output
     }
 
-    /// Makes the background thread drive the tokio runtime from now on. A cache that is kept fresh by watches needs
-    /// this: cache hits do no I/O, so they do not drive the runtime on which the watches run.
+    /// Keeps the tokio runtime running permanently, on the background thread. This is needed when watches keep the
+    /// client's cache fresh. The watches run on the runtime, and calls that hit the cache never drive it.
     pub fn keep_running(&self) {
         self.is_kept_running.call_once(|| {
             self.change_demands(|count| count + 1);
@@ -161,7 +162,7 @@ fn drive(runtime: &Runtime, mut demands: watch::Receiver<usize>) {
     while demands.has_changed().is_ok() {
         runtime.block_on(async {
             tokio::task::yield_now().await;
-            // The wait fails when the engine is dropped. The error can be ignored, because the outer loop then exits
+            // `wait_for` fails only when the `Engine` is dropped. Ignore that error, because the outer loop then exits
             // too.
             let _ = demands.wait_for(|count| *count == 0).await;
         });

@@ -21,8 +21,8 @@ pub enum Source {
 
 pub enum Event {
     Key(Bytes, Get),
-    /// A change feed event that is not about a key. Holds the name of its Python class in `rondo._results`, and the
-    /// feed cursor if the event has one.
+    /// A change feed event without a key, such as a progress report. Holds the name of the event's Python class in
+    /// `rondo._results`, and the feed's resume cursor if the event has one.
     Mark(&'static str, Option<String>),
     /// The message of a retryable error. The event stream continues after it.
     Stalled(String),

@@ -1,5 +1,4 @@
-//! The `Keyspace` class, which builds the requests of the Python client with the read and write options of one
-//! keyspace.
+//! The Python class `Keyspace`. It holds the read and write options for one keyspace, and builds requests with them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,8 +127,8 @@ impl Keyspace {
         })
     }
 
-    /// Builds the call for a batch. Gets and writes use different consistency levels, so they are sent as two
-    /// concurrent batches.
+    /// Prepares a batch request. Gets and writes use different consistency levels, so the batch is split into one of
+    /// gets and one of writes. The two are sent concurrently.
     fn batch(&self, steps: Vec<Step<'_>>) -> PyResult<Call> {
         let operations: Vec<Operation> = steps.into_iter().map(operation_of).collect::<PyResult<_>>()?;
         let is_get = |operation: &Operation| matches!(operation, Operation::Get { .. });
@@ -150,8 +149,8 @@ impl Keyspace {
         self.read_call(async move |client, options| client.keys(&wanted, &options).await.map(Reply::Keys))
     }
 
-    /// Starts a read-modify-write update. Its read uses the write consistency level, so that one setting decides how
-    /// many nodes an update needs.
+    /// Starts a read-modify-write update. Both the read and the write use the write consistency level, so that level
+    /// alone decides how many nodes must answer.
     fn begin_update(&self, key: Data<'_, '_>, ttl: Option<f64>) -> PyResult<Call> {
         let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
         self.read_call(async move |client, _| client.begin_update(key, &options).await.map(Box::new).map(Reply::Update))

@@ -16,14 +16,14 @@ use crate::handles::{Lock, Update};
 pub enum Reply {
     Flag(bool),
     Seconds(f64),
-    /// The result of a get whose caller wants only the value. If the key has siblings (concurrent values), an exception
-    /// is raised instead.
+    /// The result of a get, to be returned to Python as just the value. Raises an exception instead if the key has
+    /// several concurrent values (siblings).
     Value(Get),
     Outcome(Outcome),
     /// The results of a batch, returned as a list with a result or an exception for each operation.
     Batch(Vec<Result<Reply, Failure>>),
-    /// The results of a batch whose caller wants an exception if any operation failed. If several failed, the error of
-    /// a write with an unknown outcome takes precedence.
+    /// The results of a batch, to be raised as an exception if any operation failed. If several failed, the error
+    /// raised is preferably that of a write whose outcome is unknown.
     All(Vec<Result<Reply, Failure>>),
     Keys(Keys),
     Update(Box<rondo_client::Update>),
@@ -130,8 +130,8 @@ fn outcome_object(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>
             results.call_method1(intern!(py, "entry_of"), fields)
         }
         Outcome::Written(Written { context, versions, .. }) => {
-            // Return the context only if the key has no other siblings. Otherwise it would let the next put replace
-            // values that the caller has not seen.
+            // Return the causal context only if the key has at most one version. With several, the next put would use
+            // the context to overwrite concurrent values that the caller has never read.
             let context = (versions <= 1 && !context.is_empty()).then(|| bytes_of(&context));
             results.call_method1(intern!(py, "Written"), (context, versions))
         }

@@ -51,8 +51,8 @@ pub(crate) enum WatchReply {
     Read(Box<WatchedAnswer>),
 }
 
-/// Why a session did not encode a request. Nothing was appended to the output. Each variant hands back the tag (`T`)
-/// that the caller passed with the request.
+/// Why a request could not be encoded for sending. Nothing was appended to the output buffer. Each variant returns the
+/// caller's request tag, `T`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NotEncoded<T> {
     /// The limit of requests in flight is reached. Retry after a reply has arrived.
@@ -80,7 +80,7 @@ pub enum SessionError {
         /// The server's error message.
         reason: String,
     },
-    /// An answer to a request that was never sent.
+    /// The server sent a reply whose id matches no request in flight.
     #[error("received a response to unknown request {id}")]
     Unasked {
         /// The request id in the reply.

@@ -50,8 +50,8 @@ pub use answer::{Answer, Completed, NotEncoded, SessionError};
 pub(crate) use answer::{AnyAnswer, WatchReply, outcome_of};
 use unanswered::{Asked, Expected, Unanswered};
 
-/// The protocol state of one connection. `T` is a tag that the driver passes with each request and gets back with the
-/// reply, such as a handle of the waiting caller.
+/// The protocol state of one connection. `T` is a caller-defined tag, such as a handle to the waiting task. The caller
+/// passes a tag with each request, and gets it back with the reply.
 #[derive(Debug)]
 pub struct Session<T> {
     stage: SessionStage,
@@ -79,19 +79,19 @@ enum SessionStage {
     Failed,
 }
 
-/// The request id of the session's own requests: `HELLO`, and pings that read the node's clock.
+/// The request id reserved for internal requests: the `HELLO` handshake, and the pings that read the node's clock.
 const OWN_ID: u32 = 0;
 
 impl<T> Session<T> {
-    /// Creates a session and appends its `HELLO` to `out`. The `HELLO` carries `client_name` and the wanted `shard`,
-    /// where `None` means any shard. `in_flight_max` limits the requests in flight; it is clamped between 1 and the
-    /// server's limit.
+    /// Creates a session and appends its handshake request (`HELLO`) to `out`. The handshake sends `client_name` and
+    /// asks for `shard`; `None` means any shard. `in_flight_max` limits the requests in flight. It is clamped between 1
+    /// and the server's limit.
     pub fn open(in_flight_max: usize, shard: Option<ShardIndex>, client_name: &str, out: &mut Vec<u8>) -> Session<T> {
         Session::open_as(&Login::anonymous(), in_flight_max, shard, client_name, out)
     }
 
-    /// Like `open`, but logs in as the user of `login`. `HELLO` contains the password, so check [`Login::may_be_sent`]
-    /// first.
+    /// Like `open`, but logs in as the user of `login`. The handshake contains the password, so first check with
+    /// [`Login::may_be_sent`] that the connection is safe for it.
     pub fn open_as(
         login: &Login,
         in_flight_max: usize,
@@ -168,9 +168,9 @@ impl<T> Session<T> {
         self.ask(expected, tag, |id| encode_batch(id, kind, &options, items, out))
     }
 
-    /// Appends a key listing request to `out`, with the deadline `until`. The reply is returned as a get result: its
-    /// values are the keys, and its context is the next cursor. `Answer` has no variant for key listings, because
-    /// existing programs match that enum exhaustively.
+    /// Appends a request that lists keys to `out`, with the deadline `until`. The reply is delivered as a get result:
+    /// `values` holds the keys, and `context` holds the next page's cursor. A new `Answer` variant would break programs
+    /// that match that enum exhaustively.
     pub(crate) fn keys(
         &mut self,
         query: &KeyQuery,
@@ -185,8 +185,8 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a request of a watch to `out`. The request is either a long poll for changes or a read of one key. The
-    /// deadline `until` applies only to a read. The reply can only be received through [`Session::next_answer`].
+    /// Appends a watch request to `out`: either a long poll for changes or a read of one key. The deadline `until`
+    /// applies only to a read. Only [`Session::next_answer`] returns the reply.
     pub(crate) fn watch(
         &mut self,
         query: &FollowerQuery,
@@ -218,8 +218,9 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a ping to `out` if the estimate of the node's clock is due for a refresh. Call this about once a second.
-    /// As the estimate ages, requests are sent with earlier deadlines to allow for clock drift.
+    /// Keeps the estimate of the node's clock fresh: appends a ping to `out` if the estimate is too old. Call this
+    /// about once a second. The estimate is used to convert request deadlines. The older it is, the earlier the
+    /// deadlines are set, to allow for clock drift.
     pub fn read_clock(&mut self, now: Instant, out: &mut Vec<u8>) {
         let is_old = self.clock.age(now).is_some_and(|age| CLOCK_AGE_MAX <= age);
         if is_old && !self.is_reading_clock && matches!(self.stage, SessionStage::Open(_)) {
@@ -262,8 +263,9 @@ impl<T> Session<T> {
         matches!(self.stage, SessionStage::Open(_)) && self.unanswered.len() < self.in_flight_max
     }
 
-    /// Appends a get to `out`, like [`Session::request`] but with a borrowed key. `routed` must be the keyspace and key
-    /// encoded as in [`rondo_protocol::ring::ObjectKey`], with valid lengths. `until` is the deadline.
+    /// Appends a get to `out`, like [`Session::request`] but with a borrowed key. `routed` is the key prefixed with its
+    /// keyspace, in the encoding of [`rondo_protocol::ring::ObjectKey`]. The caller must ensure that both lengths are
+    /// valid. `until` is the deadline.
     ///
     /// # Errors
     /// See [`NotEncoded`]; `out` is unchanged.

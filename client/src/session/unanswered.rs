@@ -5,9 +5,9 @@ use rondo_protocol::ticket::Ticket;
 
 use super::RequestId;
 
-/// The number of bits of a request id that hold its slot in the table of requests in flight. The other bits count how
-/// often the slot was reused, so that a late reply cannot match a later request. Slots count from 1, because id 0 is
-/// reserved for the session's own requests.
+/// How many bits of a request id hold its slot number in the in-flight table. The remaining bits are a generation
+/// counter, so that a late reply cannot match a newer request in the same slot. Slot numbers start at 1, because id 0
+/// is reserved for the handshake and internal pings.
 const PLACE_BITS: u32 = 11;
 
 const _: () = assert!(crate::limits::IN_FLIGHT_MAX < 1 << PLACE_BITS);

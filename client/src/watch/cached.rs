@@ -1,8 +1,8 @@
-//! The part of the client's cache that is kept fresh by watches. It serves gets that set [`Options::watched`].
+//! A client-side cache that watches keep fresh. It serves gets that set [`Options::watched`].
 //!
-//! One background task per keyspace runs a watch on the cached keys. Only values that this watch has read are cached
-//! here. A cached value counts as fresh as of the watch's last `Current` event, which reports that the watch is up to
-//! date. If those events stop, the value grows stale, and gets query the cluster as they would without a watch.
+//! One background task per keyspace watches the cached keys. Only values read by that watch are cached here. The watch
+//! regularly confirms that it is up to date, with a `Current` event. Each confirmation resets the age of the cached
+//! values. If confirmations stop, the values grow stale, and gets query the cluster as they would without a watch.
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,9 +30,10 @@ struct WatchedKeyspace {
     entries: AHashMap<Bytes, WatchedEntry>,
     key_bytes: usize,
     value_bytes: usize,
-    /// The time as of which the watch was last known to be up to date, from its last `Current` event.
+    /// The watch has caught up to this time, according to its latest `Current` event.
     current: Duration,
-    /// Wakes the background task that watches this keyspace when this client has written a watched key.
+    /// Notified when this client writes a watched key. It wakes the keyspace's background task, which then reads the
+    /// key again.
     written: Arc<Notify>,
     /// When a key was last added to the watch or removed from it.
     changed_at: Duration,
@@ -54,13 +55,13 @@ enum EntryStage {
     /// This client has written the key, so the cached value is invalid. The watch has not been asked to read the key
     /// again yet.
     Written,
-    /// The key is being watched. A read's result is cached only if the read began at or after the given time.
+    /// The key is being watched. Reads that began before the given time may be stale, so their results are not cached.
     Watched(Duration),
 }
 
 impl WatchedCache {
-    /// Returns the cached state of the key if it is recent enough. A key that is not watched yet is queued to be
-    /// watched, if there is capacity.
+    /// Returns the cached get result for `key`, if it is within `max_staleness`. If the key is not watched yet, queues
+    /// it to be watched, unless the watch is full.
     pub(crate) fn look(&self, client: &Client, key: &Bytes, options: &Options, now: Duration) -> Option<Get> {
         if matches!(options.level, Level::All | Level::Count(2..)) || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
             return None;
@@ -104,7 +105,8 @@ impl WatchedCache {
     }
 }
 
-/// Watches the keys of one keyspace, until none has been read for a while or the watch ends.
+/// The background task that keeps one keyspace's cache entries fresh by watching their keys. It ends when no key has
+/// been requested for a while, or when the watch fails permanently.
 async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
     let (mut watch, pool) = (Watch::new(&client, &Options::new().keyspace(&name)), client.pool());
     let mut changes = tokio::time::interval(WATCHED_CHANGE_INTERVAL);
@@ -136,8 +138,8 @@ async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
 }
 
 impl WatchedKeyspace {
-    /// Makes the watch re-read the keys that this client has written. If `may_change` is true, also adds new keys to
-    /// the watch and removes unused ones.
+    /// Makes the watch read again each key that this client has written. If `may_change` is true, also updates the set
+    /// of watched keys: adds newly requested keys and removes unused ones.
     fn update_watch(&mut self, watch: &mut Watch, may_change: bool, now: Duration) {
         self.entries.retain(|key, entry| {
             let is_unused = may_change && entry.wanted.0 + WATCHED_KEY_KEPT < now;
@@ -158,10 +160,11 @@ impl WatchedKeyspace {
             entry.stage = EntryStage::Watched(now);
             true
         });
-        // An entry can be one to two long-poll waits old, so set the wait to a third of the smallest `max_staleness`.
+        // A cache entry's age can reach twice the long-poll timeout. So limit that timeout to a third of the smallest
+        // `max_staleness`.
         let least = self.entries.values().map(|entry| entry.wanted.1).min().unwrap_or_default();
-        // A change of the keys abandons the requests, which stay at the replicas for their wait. With a wait that grows
-        // with the time since the last change, few are abandoned at once.
+        // Adding or removing a key abandons the pending long polls, but the replicas keep them open until they time
+        // out. To keep them from piling up, use a short timeout right after such an update, and let it grow over time.
         watch.set_wait((least / 3).min(now - self.changed_at + WATCHED_CHANGE_INTERVAL));
     }
 

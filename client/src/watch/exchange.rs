@@ -1,7 +1,8 @@
-//! Performs the I/O for a follower (the protocol's state machine for a watch or feed): sends its requests and reports
-//! their outcomes to it.
+//! The I/O layer of a watch or change feed. A state machine without I/O (the follower) decides which requests to send.
+//! This module sends them and passes the outcomes back.
 //!
-//! Requests are started only inside [`Exchange::run`], so a program that stops reading events causes no further work.
+//! Requests are started only inside [`Exchange::run`], so an application that stops reading events causes no further
+//! work.
 
 use core::num::NonZeroU16;
 use std::sync::Arc;
@@ -33,15 +34,15 @@ const UNKNOWN_KEYSPACE: Error = Error::Refused { refusal: Refusal::UnknownKeyspa
 pub(crate) struct Exchange {
     pub(crate) client: Client,
     pub(crate) options: Options,
-    /// The topology that was last passed to the state machine of the watch or feed. `None` means that the topology must
-    /// be passed to it again.
+    /// The topology that the watch's or feed's state machine currently uses. Set it to `None` to have the topology
+    /// passed to the state machine again.
     pub(crate) routing: Option<Arc<Routing>>,
     /// The error that has ended the watch.
     pub(crate) fatal: Option<Error>,
-    /// An optional semaphore that limits the bytes of received values that the program has not consumed yet.
+    /// An optional memory limit for received values that the application has not consumed yet.
     pub(crate) memory: Option<ValueMemory>,
-    /// The permits held from the `memory` semaphore, one per byte, for received values that have not been delivered to
-    /// the program yet.
+    /// The memory reserved for received values until they are delivered to the application. Each permit stands for one
+    /// byte of the `memory` limit.
     permits: Vec<Permits>,
     /// The channel on which finished requests report their outcomes. It can be unbounded because the watch's state
     /// machine limits the number of requests in flight.
@@ -64,9 +65,9 @@ impl Exchange {
         }
     }
 
-    /// Returns the client's topology and the keyspace's replica count (N) for the state machine of the watch or feed.
-    /// Returns `None` if the state machine already has that topology. The caller must pass both values to the state
-    /// machine, and then store the topology in `self.routing`.
+    /// Checks whether the watch's or feed's state machine needs a new topology. If so, returns that topology and the
+    /// keyspace's replication factor; otherwise `None`. The caller must pass both to the state machine, and then store
+    /// the topology in `self.routing`.
     pub(crate) async fn new_routing(&mut self) -> Result<Option<(Arc<Routing>, u8)>, Error> {
         if self.routing.as_ref().is_some_and(|known| Arc::ptr_eq(known, &self.client.routing())) {
             return Ok(None);
@@ -81,9 +82,8 @@ impl Exchange {
         Ok(Some((routing, copies)))
     }
 
-    /// Runs one round of I/O for `follower`, the state machine of a watch or feed. Sends the requests that it has
-    /// prepared, and then waits until a request finishes or the state machine's timer fires. `follower` must have no
-    /// undelivered events.
+    /// Runs one round of I/O for `follower`, the state machine of a watch or feed. Sends its pending requests, and then
+    /// waits until a request finishes or its timer fires. Call this only after taking all of its events.
     pub(crate) async fn run(&mut self, follower: &mut (impl Following + Send), now: now::Instant) {
         let Some(routing) = &self.routing else { return };
         self.permits.clear();
@@ -112,8 +112,8 @@ impl Exchange {
             Ok(WatchReply::Changes(reply)) => follower.on_changes(id, &reply),
             Ok(WatchReply::Read(answer)) => drop(follower.on_read(id, *answer, self.now())),
             Err(error) => {
-                // Trust "unknown keyspace" only from a `CHANGES` request. A read can also get that error from a node
-                // whose topology is older than the client's.
+                // End the watch on "unknown keyspace" only if a long poll reported it. A read can also get that error
+                // from a node whose topology is merely outdated.
                 if !is_read {
                     self.end_if_unknown(&error);
                 }
@@ -133,12 +133,13 @@ impl Exchange {
 
     /// Returns the error that explains why the watch or feed gets no usable replies from `node`.
     pub(crate) fn error_at(&self, node: NodeId) -> Error {
-        // If no error is recorded, the follower itself failed the read, which it does only when the node's clock is
-        // behind.
+        // Without a recorded I/O error, the watch's state machine must have rejected the node's reply. It does that
+        // only if the node's clock is behind.
         self.errors.get(&node).cloned().unwrap_or(Error::Refused { refusal: Refusal::ClockSkew, retry_after: None })
     }
 
-    /// Returns the current time as the watch's state machine counts it: from the creation of the connection pool.
+    /// Returns the current time on the clock of the watch's state machine. That clock starts when the connection pool
+    /// is created.
     pub(crate) fn now(&self) -> now::Instant {
         now::Instant::default() + self.client.pool().age(Instant::now())
     }
@@ -153,7 +154,7 @@ pub(crate) fn shards_in(routing: &Routing) -> impl Fn(NodeId) -> NonZeroU16 {
     |node| routing.node(node).and_then(|node| node.shards).unwrap_or(NonZeroU16::MIN)
 }
 
-/// Converts the reply to a watch's read into the key, without its keyspace, and a get result.
+/// Converts a read reply for a watched key into a `(key, get result)` pair. The returned key has no keyspace prefix.
 pub(crate) fn state_of(key: &ObjectKey, answer: DataAnswer) -> Result<(Bytes, Get), Error> {
     match outcome_of(answer)? {
         Outcome::Get(get) => Ok((key.routed().slice_ref(key.key()), get)),

@@ -1,4 +1,4 @@
-//! Limits the memory used by values that watches and feeds have received but that the program has not consumed yet.
+//! A memory limit for watches and change feeds. It covers received values that the application has not consumed yet.
 
 use std::sync::Arc;
 
@@ -6,18 +6,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::SHARED_MEMORY_BYTES_EACH;
 
-/// The handle through which one watch or feed reserves bytes from a memory budget that it shares with other watches and
-/// feeds.
+/// One watch's or feed's handle to a shared memory budget. It reserves the memory for received values.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueMemory {
     shared: Arc<Semaphore>,
-    /// The quota of this watch or feed, with one permit per byte. If the program stops consuming its events, the quota
-    /// keeps it from using up the shared budget.
+    /// The memory quota of this watch or feed, with one permit per byte. It keeps a stalled consumer from using up the
+    /// whole shared budget.
     own: Arc<Semaphore>,
 }
 
-/// A memory reservation: the permits taken from the quota of one watch or feed, and from the shared budget. Dropping it
-/// releases the memory.
+/// A memory reservation, released on drop. It holds two sets of permits: one from the watch's or feed's own quota, and
+/// one from the shared budget.
 pub(super) type Permits = [OwnedSemaphorePermit; 2];
 
 impl ValueMemory {
@@ -25,8 +24,8 @@ impl ValueMemory {
         ValueMemory { shared, own: Arc::new(Semaphore::new(SHARED_MEMORY_BYTES_EACH as usize)) }
     }
 
-    /// Reserves `bytes` from both the shared budget and the quota of this watch or feed. Returns `None` if either has
-    /// too little free. A reservation larger than the quota succeeds only if the whole quota is free.
+    /// Reserves `bytes` of memory from both the shared budget and this watch's or feed's own quota. Returns `None` if
+    /// either lacks the space. A request larger than the quota succeeds only if the quota is entirely unused.
     pub(super) fn reserve(self, bytes: usize) -> Option<Permits> {
         let bytes = u32::try_from(bytes).ok()?;
         let own = self.own.try_acquire_many_owned(bytes.min(SHARED_MEMORY_BYTES_EACH)).ok()?;

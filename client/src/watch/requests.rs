@@ -1,8 +1,8 @@
-//! Sends the requests of a watch, each to the shard that the watch's state machine has chosen.
+//! Sends a watch's requests to the replica shards. The watch's state machine chooses the shard for each.
 //!
-//! A `CHANGES` request is a long poll that lasts for seconds. It uses dedicated connections, so that it cannot delay
-//! other requests. Each request runs as a tokio task. The task can outlive the watch, because the request counts
-//! against its connection's limit until the node replies.
+//! Long polls (`CHANGES` requests) last for seconds, so they use dedicated connections, where they cannot delay other
+//! requests. Each request runs as a tokio task. The task keeps running if the watch is dropped, because the request
+//! occupies its connection's capacity until the node replies.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -33,8 +33,8 @@ pub(super) struct EndedRequest {
     pub(super) permit: Option<Permits>,
 }
 
-/// Sends `request` from a background task, which reports the outcome to `ended`. For a `CHANGES` request, the long-poll
-/// time is added to `timeout`.
+/// Spawns a task that sends `request` and reports the outcome on the channel `ended`. A long poll (`CHANGES` request)
+/// gets its wait time in addition to `timeout`.
 pub(super) fn spawn(
     pool: &Arc<Pool>,
     routing: &Routing,
@@ -61,8 +61,9 @@ pub(super) fn spawn(
     });
 }
 
-/// Reserves `memory` for the values that a read has returned in `outcome`. If too little is free, replaces the outcome
-/// with `Busy`. Otherwise replaces the values with copies, because a slice would keep the whole receive buffer alive.
+/// Applies the memory limit to a read reply: reserves space in `memory` for the values in `outcome`. If space is
+/// lacking, replaces `outcome` with the error `Busy`. Otherwise copies the values, because slices would keep the whole
+/// receive buffer alive.
 fn admit(outcome: &mut Result<WatchReply, Error>, memory: ValueMemory) -> Option<Permits> {
     let Ok(WatchReply::Read(read)) = outcome else { return None };
     let DataAnswer::Found { values, context, .. } = &mut read.answer else { return None };
@@ -84,8 +85,8 @@ async fn ask(pool: &Pool, target: &Target, query: FollowerQuery, timeout: Durati
     let connection = timeout_at(deadline, pool.connection_in(&place, target)).await;
     let connection = connection.map_err(|_| unreachable(&target.address, "timed out while connecting"))??;
     let outcome = connection.ask_watch(query, deadline + wait).await;
-    // Stop using a connection whose long poll got no answer. Further requests would keep postponing its liveness check,
-    // so a dead connection would never be detected.
+    // Discard the connection if a long poll timed out on it. The connection's own liveness check would never fire,
+    // because each new long poll postpones it.
     if matches!(outcome, Err(Error::NoAnswer { .. })) && !wait.is_zero() {
         place.lock().await.take_if(|current| current.is_same(&connection));
     }

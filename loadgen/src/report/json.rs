@@ -75,9 +75,8 @@ fn wrong_keys_by_kind(tally: &Tally) -> BTreeMap<&'static str, u64> {
     kinds
 }
 
-/// Returns the latency percentiles as `[r, microseconds]` pairs on a logarithmic scale. One in 10^r operations takes
-/// longer than the given latency, so r = 2 is the 99th percentile. The list ends when there are too few samples for a
-/// higher r.
+/// Returns the latency distribution as `[r, microseconds]` pairs, where `r` counts the nines of a percentile. For
+/// example, r = 2 is p99 and r = 3 is p99.9. The list ends when there are too few samples for a higher `r`.
 fn distribution(tally: &Tally, kind: Kind) -> Vec<(f64, f64)> {
     let rarities = (0..=50u32).map(|tenths| f64::from(tenths) / 10.0);
     let known = rarities.take_while(|rarity| 10f64.powf(*rarity) <= tally.done(kind) as f64);

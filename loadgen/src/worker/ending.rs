@@ -28,9 +28,9 @@ pub(super) fn connection_lost() -> Error {
 }
 
 impl Worker {
-    /// Handles a get reply with one value. The value has its own checksum, which covers its bytes and its key, so the
-    /// checksum of the reply frame is usually skipped. The frame is verified in two cases: if the value's checksum is
-    /// wrong or missing, and if a write will use the reply's causal context.
+    /// Handles a get reply with one value. The reply frame's checksum is usually not verified, because the value has
+    /// its own checksum over its bytes and its key. The frame is verified only if the value's checksum is wrong or
+    /// missing, or if a write will use the reply's causal context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
@@ -46,7 +46,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Handles any reply that the fast path for single-value gets does not handle.
+    /// Handles a reply of any kind. Get replies with exactly one value usually take the fast path, `found`, instead.
     pub(super) fn completed(&mut self, Completed { tag: operation, answer }: Completed<Operation>, now: u64) {
         match answer {
             Answer::Data(Ok(Outcome::Get(get))) => {
@@ -61,7 +61,7 @@ impl Worker {
                 self.done(operation, now);
             }
             Answer::Data(Err(error)) => self.failed(operation, &error, now),
-            // For a single-key request, `NotUnderstood` is the only one of these answers that the session can return.
+            // Only `NotUnderstood` can occur here. The other variants are never the reply to a single-key request.
             Answer::NotUnderstood(_) | Answer::Batch(_) | Answer::Pong | Answer::Topology(_) => {
                 let error = Error::Rejected { address: "".into(), reason: "not understood".into() };
                 self.failed(operation, &error, now);
@@ -69,7 +69,8 @@ impl Worker {
         }
     }
 
-    /// Checks the values of a get. Then ends the operation, or sends its write if it is a read-modify-write.
+    /// Verifies the values that a get returned. For a read-modify-write, then sends the write; otherwise completes the
+    /// operation.
     fn got(&mut self, operation: Operation, values: &[Result<Option<Stamp>, Wrong>], context: &[u8], now: u64) {
         let key_index = operation.stamp.key_index;
         if let Work::Verify { record, .. } = &self.plan.work {
@@ -142,8 +143,8 @@ impl Worker {
         }
     }
 
-    /// Returns the statistics in which `operation` is counted. Operations scheduled outside the measured window have
-    /// separate statistics.
+    /// Returns the counters in which to record `operation`. Operations scheduled outside the measurement period, such
+    /// as during warm-up, are counted separately.
     pub(super) fn tally_of(&mut self, operation: &Operation) -> &mut Tally {
         let (start, end) = self.plan.window();
         if (start..end).contains(&operation.intended) { &mut self.recent } else { &mut self.recent_beside }

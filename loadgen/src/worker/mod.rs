@@ -40,11 +40,13 @@ use crate::value::Stamp;
 use ending::connection_lost;
 use source::OperationSource;
 
-/// An operation, from its intended start to its end, over all attempts.
+/// The state of one operation, such as a get or a put. It lasts from the scheduled start to the final result, across
+/// all retries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Operation {
     kind: Kind,
-    /// The key index and, for a write, the sequence number.
+    /// The operation's key index and sequence number. A write stores both in its value's header, for later
+    /// verification.
     stamp: Stamp,
     /// When the first attempt was scheduled to be sent, in nanoseconds since the start of the run. Latency is measured
     /// from this time.
@@ -101,28 +103,28 @@ pub(crate) struct Worker {
     routing: Arc<Routing>,
     routes: Routes,
     targets: Vec<Target>,
-    /// The number of connections to each target (a shard of a node). In `lanes`, the connections to target `t` start at
-    /// index `t * lanes_per_target`.
+    /// The number of connections to each node shard. `lanes` holds all connections; those to shard `targets[t]` start
+    /// at index `t * lanes_per_target`.
     lanes_per_target: usize,
     pub(crate) lanes: Vec<Lane>,
     /// The indices of the connections with new output that the thread has not written to the socket yet.
     pub(crate) to_send: Vec<usize>,
-    /// A round-robin counter for runs at a fixed rate (open loop). It selects which of the connections to a node's
-    /// shard gets the next request.
+    /// A round-robin counter that spreads requests over the connections to a shard. Used only at a fixed rate (open
+    /// loop).
     next_lane: usize,
-    /// For each target (a shard of a node), the index of the connection that currently gets the new requests of a
-    /// closed loop. The index advances when that connection is full.
+    /// For each node shard, the index of the connection that currently gets new requests. It advances when that
+    /// connection is full. Used only without a fixed rate (closed loop).
     filled_lanes: Vec<usize>,
     source: OperationSource,
     pacing: Option<Pacing>,
-    /// Whether new requests are held back, because too many are in flight or no connection is open.
+    /// Whether backpressure is blocking new requests: too many are in flight, or no connection is open.
     is_held: bool,
-    /// When new requests last stopped being held back, in nanoseconds since the start of the run.
+    /// When backpressure last stopped blocking new requests, in nanoseconds since the start of the run.
     held_until: u64,
     expiry_at: u64,
     /// Operations waiting for a retry, keyed by retry time and sequence number.
     retries: BTreeMap<(u64, u64), Operation>,
-    /// The causal contexts from the reads of read-modify-write operations, kept for their writes. Keyed by the
+    /// The causal context that each read-modify-write operation has read and will send with its write. Keyed by the
     /// operation's sequence number.
     seen: AHashMap<u64, Bytes>,
     /// The number of operations that are in flight or waiting for a retry.
@@ -131,17 +133,19 @@ pub(crate) struct Worker {
     /// The sequence number of the latest operation.
     sequence: u64,
     is_done: bool,
-    /// The measured window is over.
+    /// Whether the measurement period has ended.
     is_past_end: bool,
-    /// The time at which the run started, on the clock that the protocol sessions use.
+    /// The start time of the run, on the clock used for the connections' request deadlines.
     clock_at_start: Instant,
     /// The wall clock at the start of the run, in nanoseconds since 1970.
     wall_clock_at_start: u64,
-    /// Statistics since the last progress report, of the operations that were scheduled within the measured window.
+    /// Statistics collected since the last progress report. Counts only operations scheduled within the measurement
+    /// period.
     recent: Tally,
-    /// Statistics since the last progress report, of the operations that were scheduled outside the measured window.
+    /// Statistics collected since the last progress report. Counts only operations scheduled outside the measurement
+    /// period, such as during warm-up.
     recent_beside: Tally,
-    /// Statistics of the measured window up to the last progress report. Later operations are still in `recent`.
+    /// Cumulative statistics for the measurement period. Each progress report adds `recent` to them.
     measured: Tally,
     pub(crate) record_lines: Vec<u8>,
     /// Reusable buffer for the key of the request being sent, prefixed with its keyspace.
@@ -160,8 +164,8 @@ impl Worker {
         };
         let is_register =
             |known: &Keyspace| known.name == plan.common.keyspace && known.policy == ConflictPolicy::Register;
-        // Every run uses the same client ids, because a register remembers only a few clients. Reuse is safe because
-        // later runs have higher sequence numbers.
+        // Use the thread index as the client id, so that every run reuses the same ids. A register can track only a few
+        // clients for duplicate detection. Reuse is safe because later runs have higher sequence numbers.
         let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
         let lanes_per_target = plan.connections_per_target(targets.len());
         let mut worker = Worker {
@@ -199,13 +203,13 @@ impl Worker {
         worker
     }
 
-    /// Records the time at which the run starts. `clock` is that time on the protocol sessions' clock, and `wall_clock`
-    /// is in nanoseconds since 1970.
+    /// Records the start time of the run on two clocks. `clock` is on the clock used for request deadlines, and
+    /// `wall_clock` is in nanoseconds since 1970.
     pub(crate) fn start(&mut self, clock: Instant, wall_clock: u64) {
         (self.clock_at_start, self.wall_clock_at_start) = (clock, wall_clock);
     }
 
-    /// Adds the state for connections to each newly known target (a shard of a node).
+    /// Allocates connection state for the node shards that were newly added to `targets`.
     fn add_lanes(&mut self) {
         self.lanes.resize_with(self.targets.len() * self.lanes_per_target, Lane::default);
         self.filled_lanes.resize(self.targets.len(), 0);
@@ -216,8 +220,8 @@ impl Worker {
         self.targets[lane / self.lanes_per_target].clone()
     }
 
-    /// Stores the protocol state of the newly opened connection at index `lane`. Adopts the topology from its handshake
-    /// if that topology is newer or more complete than the current one. A new topology may add connections that the
+    /// Registers the newly opened connection at index `lane`, with its protocol state `dialogue`. If its handshake
+    /// delivered a newer or more complete topology, switches to that topology. This may add connections, which the
     /// caller must open.
     pub(crate) fn opened(&mut self, lane: usize, dialogue: Dialogue<Operation>) {
         if let Some(routing) = dialogue.routing().filter(|routing| routing.is_better_than(&self.routing)) {
@@ -240,7 +244,7 @@ impl Worker {
         }
     }
 
-    /// Returns this thread's final statistics for the measured window. Call it after the last progress report.
+    /// Returns this thread's final statistics for the measurement period. Call it after the last call of `recent`.
     pub(crate) fn sum_up(&mut self, now: u64) -> Tally {
         let open = self.lanes.iter().filter_map(|lane| lane.dialogue.as_ref());
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
@@ -258,7 +262,8 @@ impl Worker {
         self.lanes.iter().any(|lane| lane.dialogue.is_some())
     }
 
-    /// The number of requests that are due but not sent. Excludes those scheduled at or after the end of the window.
+    /// The number of requests whose scheduled time has passed but that are still unsent. Only requests scheduled before
+    /// the end of the measurement period count.
     pub(crate) fn backlog(&self, now: u64) -> u64 {
         let (_, end) = self.plan.window();
         self.pacing.as_ref().map_or(0, |pacing| pacing.backlog(now.min(end.saturating_sub(1))))
@@ -269,8 +274,8 @@ impl Worker {
         self.is_done && self.active == 0
     }
 
-    /// Returns when the next new request or retry is due. New requests are ignored while backpressure holds them back,
-    /// because they then wait for a reply or a connection instead of a time.
+    /// Returns the next time at which a new request or a retry must be sent. While backpressure blocks new requests,
+    /// only retries count. New requests then wait for a reply or a connection, not for a timer.
     pub(crate) fn next_due(&self) -> Option<u64> {
         let planned = self.pacing.as_ref().filter(|_| !self.is_done && !self.is_held).map(Pacing::next_due);
         let again = self.retries.first_key_value().map(|((at, _), _)| *at);
@@ -326,7 +331,7 @@ impl Worker {
                 break;
             }
         }
-        // `now` is 0 until the run starts.
+        // Start no operations before the run has begun; until then, `now` is 0.
         if now != 0 {
             self.begin_more(Some(lane), now);
         }
@@ -394,7 +399,7 @@ impl Worker {
         self.send(operation, lane, now);
     }
 
-    /// Retries or fails requests whose reply is overdue. The session drops their late replies.
+    /// Handles timed-out requests: retries or fails each one. Any reply that arrives for them later is dropped.
     fn expire(&mut self, now: u64) {
         if now < self.expiry_at {
             return;

@@ -15,12 +15,12 @@ use crate::value::value_of;
 const ANSWER_GRACE_NANOS: u64 = ANSWER_GRACE.as_nanos() as u64;
 
 impl Worker {
-    /// Encodes an operation's request on the best connection that accepts it. If no connection does, schedules another
-    /// try after a short delay.
+    /// Queues an operation's request on the best connection that has capacity. If none has, tries again after a short
+    /// delay, or fails the operation if its retry deadline has passed.
     pub(super) fn send(&mut self, mut operation: Operation, preferred: Option<usize>, now: u64) {
         let timeout_at = now + self.plan.nanos.timeout;
-        // If callers give up at their timeout, a request that is sent late has less time left. Send that earlier
-        // deadline to the server.
+        // With `callers_leave`, the timeout starts at the scheduled send time. A request that is sent late therefore
+        // gets an earlier deadline.
         let until = if self.plan.callers_leave { timeout_at.min(operation.retry_until) } else { timeout_at };
         operation.overdue_at = until + ANSWER_GRACE_NANOS;
         let until_clock = Instant(self.clock_at_start.0 + until);
@@ -49,8 +49,8 @@ impl Worker {
         self.retry(operation, now + BACKOFF_FIRST.as_nanos() as u64);
     }
 
-    /// Calls `encode` on the connections for `token`, best first, until one accepts the request. Returns false if none
-    /// does.
+    /// Tries to queue a request for the key with this `token`. Calls `encode` on each suitable connection, best first,
+    /// until one accepts the request. Returns false if none does.
     fn offer(
         &mut self,
         operation: Operation,
@@ -59,11 +59,12 @@ impl Worker {
         encode: impl Fn(&mut Dialogue<Operation>, Operation, &mut Vec<u8>) -> bool,
     ) -> bool {
         let groups = self.routes.groups(token);
-        // An open loop limits the requests per connection; a closed loop limits their total.
+        // At a fixed rate (open loop), `depth` limits the requests in flight on each connection. Otherwise it limits
+        // only their total, which `begin_more` enforces.
         let is_open_loop = self.is_open_loop();
         let room = if is_open_loop { self.plan.depth() } else { IN_FLIGHT_MAX };
-        // Rotate the list of targets, so that each retry, and each request with `--unrouted`, starts at the next
-        // target.
+        // Rotate the list of targets, so that each retry starts at a different one. With `--unrouted`, rotate for every
+        // request, to spread the load.
         let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
         for group in groups.iter().cycle().skip(skipped).take(groups.len()) {
@@ -112,9 +113,9 @@ impl Worker {
     }
 }
 
-/// Chooses which of the connections `lanes`, all to the same shard, gets the next request of a closed loop. Returns the
-/// index `preferred` if that connection has capacity. Otherwise keeps choosing the connection at index `filled` until
-/// it is full, and then moves on to the next one. This batches requests as a pipelining client would.
+/// Chooses a connection for the next request in a run without a fixed rate. `lanes` are the connections to one shard.
+/// Returns `preferred` if that connection has capacity. Otherwise returns `filled`, and first advances it if that
+/// connection is full. Filling one connection at a time batches requests as a pipelining client would.
 fn lane_to_fill<L>(lanes: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
     let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !is_full(lane));
     preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {

@@ -14,14 +14,16 @@ pub(super) struct OperationSource {
     plan: Arc<Plan>,
     thread: u64,
     random: SmallRng,
-    /// The index of the next key that this thread visits in `load` or `verify`, which go through all keys once.
+    /// This thread's position in the list of keys. Used by the commands `load` and `verify`, which visit every key
+    /// once.
     cursor: u64,
     /// The number of inserts that this thread has started.
     inserts: u64,
-    /// One more than the highest number of an insert that this thread has finished. Inserts are numbered from 0.
+    /// The high-water mark of this thread's finished inserts: the highest finished insert number plus one. Inserts are
+    /// numbered from 0.
     inserted: u64,
-    /// Whether each key is limited to one write at a time. This is required when writes are recorded or the keyspace
-    /// holds registers.
+    /// Whether each key may have only one write in flight. This is required if writes are logged for verification
+    /// (`--record`), or if the keyspace holds registers.
     has_exclusive_writes: bool,
     /// The indices of the keys with a write in progress. Used only if `has_exclusive_writes` is true.
     written: AHashSet<u64>,
@@ -46,8 +48,8 @@ impl OperationSource {
         }
     }
 
-    /// Returns the kind and the key index of the next operation, or `None` when `load` or `verify` has visited all
-    /// keys.
+    /// Returns the next operation's kind and key index. Returns `None` once the `load` or `verify` command has visited
+    /// all keys.
     pub(super) fn next(&mut self) -> Option<(Kind, u64)> {
         let places = match &self.plan.work {
             Work::Run(..) => return Some(self.draw_operation()),
@@ -73,8 +75,8 @@ impl OperationSource {
             dice -= share;
         }
         if shares.insert == 0.0 {
-            // The workload has no inserts, so this point is reached only if rounding makes the shares add up to less
-            // than 1.
+            // Only floating-point rounding can lead here: the workload has no inserts, so the other fractions should
+            // add up to 1. Fall back to a get.
             return (Kind::Get, self.draw());
         }
         self.inserts += 1;
@@ -87,20 +89,21 @@ impl OperationSource {
         if place < count { place } else { self.new_key(place - count) }
     }
 
-    /// Returns the key index for this thread's insert number `insert`. Threads insert disjoint keys, so that they need
-    /// no coordination.
+    /// Returns the index of the new key for this thread's `insert`-th insert. Each thread inserts different keys, so
+    /// the threads need no coordination.
     fn new_key(&self, insert: u64) -> u64 {
         let threads = self.plan.threads() as u64;
         (self.plan.workload.keys.get().div_ceil(threads) + insert) * threads + self.thread
     }
 
-    /// Draws a key that is assigned to this thread and has no write in progress, and marks it as being written. Returns
-    /// `None` if repeated draws find none.
+    /// Picks a random key for an exclusive write, and marks it as being written. The key belongs to this thread and has
+    /// no other write in progress. Returns `None` if several tries find no such key.
     fn own_key(&mut self) -> Option<u64> {
         let (threads, count) = (self.plan.threads() as u64, self.plan.workload.keys.get());
         for _ in 0..DRAWS_MAX {
             let drawn = self.draw();
-            // Map the drawn key to one that this thread owns. Newly inserted keys already belong to this thread.
+            // Replace the random key with a neighbouring one that this thread owns. Keys inserted during the run
+            // (`drawn >= count`) already belong to this thread.
             let key_index = if drawn < count { drawn - drawn % threads + self.thread } else { drawn };
             let is_there = key_index < count || key_index == drawn;
             if is_there && self.written.insert(key_index) {
@@ -119,8 +122,8 @@ impl OperationSource {
         }
     }
 
-    /// Returns the next index for this thread in a list of `count` keys, or `None` at the end of the list. With n
-    /// threads, each visits every n-th index.
+    /// Returns this thread's next position in a list of `count` keys, or `None` at the end. The threads divide the
+    /// list: with n threads, each takes every n-th key.
     fn visit(&mut self, count: u64) -> Option<u64> {
         let place = self.cursor;
         if place >= count {

@@ -41,7 +41,8 @@ pub(crate) struct WorkloadFile {
 #[serde(try_from = "Shares")]
 pub(crate) struct Mix(pub(crate) Shares);
 
-/// The fraction of each kind of operation as written in a workload file, before validation.
+/// The operation mix as written in a workload file, not yet validated. Each field is the fraction of operations of one
+/// kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Shares {

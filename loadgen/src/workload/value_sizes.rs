@@ -18,8 +18,8 @@ pub(crate) enum ValueSizes {
     Fixed(usize),
     /// Uniform between these bounds, inclusive.
     Between(usize, usize),
-    /// Log-normal with this median and 99th percentile, clamped between the size of the stamp (verification header) and
-    /// the maximum value size.
+    /// Log-normal sizes with this median and 99th percentile. Sizes are clamped to at least the size of the
+    /// verification header, and at most the maximum value size.
     Tailed { median: usize, p99: usize, sizes: LogNormal<f64> },
 }
 

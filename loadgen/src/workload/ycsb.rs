@@ -1,16 +1,17 @@
 //! YCSB's key distributions, so that results are comparable with published ones.
 //!
-//! YCSB's *zipfian* draws a rank among 10^10 items, regardless of the number of keys, and hashes it onto the keys: the
-//! hottest key gets 3.8 % of the requests. Its *latest* draws among the existing keys, counted back from the newest.
-//! Both use the method of Gray et al. ("Quickly generating billion-record synthetic databases"), which approximates
-//! Zipf's law.
+//! The *zipfian* distribution draws a rank among 10^10 items, regardless of the number of keys, and hashes the rank to
+//! a key. The hottest key gets 3.8 % of the requests. The *latest* distribution ranks the existing keys from newest to
+//! oldest. Both approximate Zipf's law with the method of Gray et al. ("Quickly generating billion-record synthetic
+//! databases").
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
 /// Zipf's exponent in all of YCSB's workloads.
 const THETA: f64 = 0.99;
-/// The number of items among which YCSB's zipfian distribution draws a rank, before hashing the rank onto the keys.
+/// The size of the rank space in YCSB's zipfian distribution. A rank is drawn from this many items, and then hashed to
+/// a key.
 const ITEMS: u64 = 10_000_000_000;
 /// The number of terms of the zeta sum (Zipf's normalisation constant) that are added exactly. The remaining terms are
 /// approximated by an integral.

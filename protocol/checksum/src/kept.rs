@@ -1,8 +1,8 @@
 //! Computes the checksum of a frame that ends with a previously sent value, without reading the value again.
 //!
-//! The CRC of a prefix followed by a value is the sum of two parts. One is the CRC of the value alone, which is
-//! computed once and cached. The other is the CRC of the prefix, multiplied by a power of x that depends on the value's
-//! length. All numbers are polynomials over GF(2), so additions and multiplications have no carries.
+//! The frame's CRC is combined from two parts: `crc(prefix) * x^n + crc(value)`, where `n` is the value's length in
+//! bits. `crc(value)` is computed once and cached. The arithmetic is on polynomials over GF(2), so addition is XOR and
+//! multiplication is carry-less.
 
 use core::sync::atomic::{AtomicU32, Ordering};
 
@@ -14,9 +14,9 @@ pub const KEPT_BYTES_MIN: usize = 256;
 /// dominates.
 pub const KEPT_BYTES_MAX: usize = 64 * 1024;
 
-/// Returns the checksum of a frame that ends with `value`, which must have [`KEPT_BYTES_MIN`] to [`KEPT_BYTES_MAX`]
-/// bytes. `before` is the checksum of all bytes before the value. `kept` caches the CRC of the value alone. It must
-/// start as 0, and must never be used for another value.
+/// Returns the checksum of a frame that ends with `value`. The value's length must be between [`KEPT_BYTES_MIN`] and
+/// [`KEPT_BYTES_MAX`]. `before` is the checksum of all bytes before the value. `kept` caches the CRC of the value
+/// alone. Initialise it to 0, and never reuse it for another value.
 pub fn joined(before: u32, value: &[u8], kept: &AtomicU32) -> u32 {
     let mut own = kept.load(Ordering::Relaxed);
     if own == 0 {
@@ -40,9 +40,9 @@ fn product(a: u32, b: u32) -> u32 {
 
 /// Entry `n` is the factor, a power of x, that advances a CRC over `n` following bytes.
 static BYTE_POWERS: [u32; 256] = powers(ONE, power(8));
-/// Entry `n` is the factor, a power of x, that advances a CRC over `n` following blocks of 256 bytes. Each entry is
-/// divided in advance by x^66, because the two calls of `product` that apply it each multiply by x^33. Entry 0 is
-/// unused.
+/// Lookup table for combining CRCs. Entry `n` is the power of x that shifts a CRC past `n` blocks of 256 bytes.
+/// Applying an entry takes two calls of `product`, each of which adds a factor of x^33. The entries are divided by x^66
+/// to compensate. Entry 0 is unused.
 static BLOCK_POWERS: [u32; 1 + KEPT_BYTES_MAX / 256] =
     powers_from_one(power(8 * 256 - 2 * PRODUCT_EXTRA), power(8 * 256));
 

@@ -58,8 +58,8 @@ pub fn crc32c_append(before: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(before, bytes)
 }
 
-/// Checksums `bytes` as three interleaved streams. The CRC instruction has a latency of three cycles, but the processor
-/// can start one in every cycle.
+/// Extends the checksum `before` with `bytes`, processing three parts of the input in parallel. This keeps the CPU's
+/// pipeline full: the CRC instruction takes three cycles, but a new one can start every cycle.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2,pclmulqdq")]
 fn append_in_parts(before: u32, mut bytes: &[u8]) -> u32 {
@@ -102,8 +102,8 @@ fn append_short(before: u32, bytes: &[u8]) -> u32 {
 /// The maximum number of 8-byte words in each of the three interleaved CRC streams.
 #[cfg(target_arch = "x86_64")]
 const PART_WORDS_MAX: usize = 256;
-/// Entry `n` is the factor that advances a CRC over `n` following 8-byte words. It is used to combine the CRCs of
-/// adjacent parts of the input.
+/// Lookup table for combining the CRCs of adjacent parts of the input. Entry `n` is the factor that shifts a CRC past
+/// `n` words of 8 bytes.
 #[cfg(target_arch = "x86_64")]
 static WORD_POWERS: [u32; PART_WORDS_MAX + 1] = powers_from_one(power(64 - PRODUCT_EXTRA), power(64));
 
@@ -126,7 +126,7 @@ fn carryless_at_once(a: u32, b: u32) -> u64 {
 }
 
 /// Emulates carry-less multiplication with ordinary integer multiplications. Each multiplication uses only every fourth
-/// bit of the factors. Its carries therefore fall into the unused bits between them, which are masked off.
+/// bit of the operands. Carries then land in the gaps between those bits, and are masked off.
 fn carryless_in_parts(a: u32, b: u32) -> u64 {
     const FOURTHS: [u64; 4] =
         [0x1111_1111_1111_1111, 0x2222_2222_2222_2222, 0x4444_4444_4444_4444, 0x8888_8888_8888_8888];

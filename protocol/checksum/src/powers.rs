@@ -1,11 +1,12 @@
-//! Computes, at compile time, tables of powers of x. Multiplying a CRC by such a power advances it over a number of
-//! following bytes, so that the CRCs of adjacent parts can be combined. Polynomials use the bit-reversed representation
-//! of CRC32C.
+//! Compile-time lookup tables for combining the CRCs of adjacent byte ranges. A CRC is a polynomial in x, and
+//! multiplying it by x^(8n) shifts it past `n` following bytes. The tables hold such powers of x, in the bit-reversed
+//! representation of CRC32C.
 
 /// The CRC32C generator polynomial, bit-reversed and without its highest term.
 const DIVISOR: u32 = 0x82f6_3b78;
 pub(crate) const ONE: u32 = 1 << 31;
-/// The exponent of x^33, the extra factor that the fast multiplication of two CRC polynomials leaves in their product.
+/// The fast multiplication of two CRC polynomials yields their product times an extra factor, x^33. This constant is
+/// that exponent.
 pub(crate) const PRODUCT_EXTRA: u32 = 33;
 
 /// Returns `a * b` modulo the CRC32C polynomial.

@@ -23,7 +23,7 @@ const LINE_BYTES: usize = 64;
 /// The maximum number of bytes prefetched for one value. The hardware prefetcher detects the sequential access and
 /// fetches the rest.
 const FETCHED_BYTES_MAX: usize = 2048;
-/// The prefetch target that selects the L1 cache.
+/// The prefetch locality hint that loads data into the L1 cache.
 const FIRST_LEVEL: i32 = 0;
 
 /// Prefetches `value` into the CPU cache, because it is about to be read.

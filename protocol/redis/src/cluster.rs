@@ -13,7 +13,7 @@ use crate::facts::{ClientFacts, NodeFacts};
 use crate::reply::Reply;
 use crate::slots::{SLOTS, share, slot_of};
 
-/// The nodes of a cluster that have a port for Redis clients.
+/// The cluster as Redis Cluster clients see it: only the nodes that have a Redis port.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterNodes {
     /// The ID of this node.
@@ -47,8 +47,8 @@ impl ClusterNodes {
     }
 }
 
-/// Handles the `CLUSTER` command. Usually appends the reply and returns `None`. If the subcommand needs a listing of
-/// keys, returns that request for the caller to run instead.
+/// Handles the `CLUSTER` command. Most subcommands append their reply and return `None`. Subcommands that need to list
+/// keys return a `KeyList` request instead, which the caller must run.
 pub(crate) fn cluster(
     arguments: &Arguments,
     client: &ClientFacts,
@@ -143,7 +143,7 @@ fn describe_shard(
     }
 }
 
-/// The text of `CLUSTER NODES`: a line for each node, including those without slots.
+/// Builds the reply to `CLUSTER NODES`: one line per node, including nodes that own no hash slots.
 fn list_nodes(cluster: &ClusterNodes, client: &ClientFacts, node: &NodeFacts) -> String {
     let (mut lines, mut shares) = (String::new(), cluster.shares());
     for member in &cluster.nodes {

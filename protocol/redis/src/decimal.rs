@@ -1,6 +1,7 @@
-//! Numbers as text: strict integers, and decimal fractions that are added exactly.
+//! Parses and adds numbers stored as text. Integers follow the strict syntax of Redis, and decimal fractions are added
+//! without binary rounding errors.
 
-/// The number of decimal places that are kept when decimal fractions are added exactly.
+/// The number of decimal places in the fixed-point format that is used to add decimal fractions exactly.
 const FRACTION_DIGITS: i32 = 17;
 
 /// Parses an integer in the strict form of Redis: no sign but `-`, no leading zeros, no spaces.
@@ -38,7 +39,7 @@ pub(crate) fn sum(one: &[u8], other: &[u8]) -> Option<String> {
     sum.is_finite().then(|| format!("{sum}"))
 }
 
-/// Parses a decimal number into fixed point, that is, multiplied by 10^17. Returns `None` if the result does not fit
+/// Parses a decimal number into fixed point: returns the number times 10^17. Returns `None` if the result does not fit
 /// into an `i128`.
 fn scaled(text: &[u8]) -> Option<i128> {
     let (is_negative, text) = match text {

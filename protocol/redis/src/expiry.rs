@@ -10,7 +10,7 @@ use crate::limits::EXPIRY_MAX;
 /// The default and maximum TTL of a keyspace, in milliseconds. `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lifetimes {
-    /// The TTL of a value that is written without one.
+    /// The default TTL, in milliseconds. It applies to values that are written without a TTL.
     pub default: Option<u64>,
     pub longest: Option<u64>,
 }
@@ -28,7 +28,7 @@ pub struct Moment {
 /// The unit of a time argument, and whether it is a TTL or an absolute Unix time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeUnit {
-    /// The length of one unit, in milliseconds.
+    /// Milliseconds per unit: 1000 for seconds, and 1 for milliseconds.
     pub(crate) length: i64,
     pub(crate) is_absolute: bool,
 }
@@ -59,7 +59,8 @@ impl Moment {
         default.or(longest).map(|lifetime| self.now.saturating_add(lifetime)).filter(|at| *at <= EXPIRY_MAX)
     }
 
-    /// Parses the expiry argument of a command that writes a value. The argument must be positive.
+    /// Parses the TTL or expiry argument of a command such as `SET`, and returns the expiry as Unix time in
+    /// milliseconds. The argument must be positive.
     pub(crate) fn expiry(
         &self,
         arguments: &Arguments,
@@ -74,7 +75,8 @@ impl Moment {
         self.checked(self.at(time, unit).ok_or_else(invalid)?)
     }
 
-    /// Parses the time argument of `EXPIRE` and its variants. It may be in the past.
+    /// Parses the time argument of `EXPIRE` and its variants, and returns the expiry as Unix time in milliseconds. A
+    /// time in the past is allowed.
     pub(crate) fn any_expiry(
         &self,
         arguments: &Arguments,
@@ -92,8 +94,8 @@ impl Moment {
         Some(millis.max(0) as u64)
     }
 
-    /// Checks an expiry time, and rejects it if it exceeds the keyspace's maximum TTL. Returns `Ok(None)` for a time so
-    /// late that the value never expires.
+    /// Checks the expiry time `at` against the keyspace's maximum TTL, and fails if it is too late. Returns `Ok(None)`,
+    /// meaning no expiry, if `at` is allowed but beyond `EXPIRY_MAX`.
     fn checked(&self, at: u64) -> Result<Option<u64>, CommandError> {
         match self.lifetimes.longest {
             Some(longest) if self.now.saturating_add(longest) < at => Err(CommandError::lives_too_long(longest)),

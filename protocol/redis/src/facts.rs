@@ -8,7 +8,7 @@ use crate::cluster::ClusterNodes;
 /// The number of databases that `SELECT` accepts by number.
 pub(crate) const DATABASES: u8 = 16;
 
-/// Facts about the node.
+/// Information about this node, for the replies to commands such as `INFO`.
 #[derive(Clone, Debug, Default)]
 pub struct NodeFacts {
     pub version: &'static str,
@@ -16,14 +16,15 @@ pub struct NodeFacts {
     /// The host and port announced to Sentinel clients. `None` means the address to which the requesting client has
     /// connected.
     pub advertised: Option<(String, u16)>,
-    /// The names under which `SENTINEL MASTERS` lists the node.
+    /// The master names that this node reports for itself in the reply to `SENTINEL MASTERS`.
     pub master_names: Vec<String>,
     pub process_id: u32,
     /// When the node started, as Unix time in milliseconds.
     pub started_at: u64,
     pub clients_max: usize,
     pub rules: RedisRules,
-    /// The numbers of the Redis databases whose keyspace exists, in ascending order. Database 3 is the keyspace `db3`.
+    /// The Redis database numbers that exist, in ascending order. A database exists if its keyspace does: database 3 is
+    /// the keyspace `db3`.
     pub databases: Vec<u8>,
     /// The nodes announced to cluster clients, if cluster mode is enabled.
     pub cluster: Arc<ClusterNodes>,
@@ -62,14 +63,14 @@ pub struct DatabaseKeys {
 pub struct RedisRules {
     /// `FLUSHDB` and `FLUSHALL` are allowed.
     pub may_flush: bool,
-    /// Whether `MULTI` transactions are restricted to one key. With this restriction, every transaction in a register
+    /// Whether a `MULTI` transaction may use only one key. This guarantees that every transaction in a register
     /// keyspace is atomic.
     pub has_atomic_multi: bool,
-    /// Whether the node serves Redis Cluster clients.
+    /// Whether the node presents itself to clients as part of a Redis Cluster.
     pub is_cluster: bool,
 }
 
-/// Facts about a connection.
+/// Information about one client connection, for the replies to commands such as `CLIENT INFO`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientFacts {
     /// The connection's id, unique within the node.
@@ -81,7 +82,7 @@ pub struct ClientFacts {
 }
 
 impl RedisRules {
-    /// The server mode reported to clients.
+    /// Returns the Redis server mode to report to clients: `cluster` or `standalone`.
     pub(crate) fn mode(&self) -> &'static str {
         if self.is_cluster { "cluster" } else { "standalone" }
     }

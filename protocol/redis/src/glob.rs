@@ -7,7 +7,8 @@
 /// The time is therefore at most the product of the two lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
-    // The pattern position after the last star, and the first text position that the star has not consumed.
+    // The backtracking point for the most recent `*`: the pattern index just after it, and the index of the first text
+    // byte that it has not consumed.
     let mut star: Option<(usize, usize)> = None;
     while text_at < text.len() {
         if pattern.get(pattern_at) == Some(&b'*') {

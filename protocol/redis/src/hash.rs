@@ -21,7 +21,7 @@ use crate::stored;
 pub enum HashCommand {
     Get(Bytes),
     GetMany(Vec<Bytes>),
-    /// `HGETALL`, `HKEYS` and `HVALS`.
+    /// Returns all field names, all values, or both. Implements `HKEYS`, `HVALS` and `HGETALL`.
     All {
         names: bool,
         values: bool,
@@ -35,8 +35,8 @@ pub enum HashCommand {
     Exists(Bytes),
     Length(Bytes),
     Random(RandomFields),
-    /// Sets fields. `HSET` replies with the number of new fields; `HMSET`, for which `says_ok` is true, replies with
-    /// `OK`.
+    /// Sets hash fields. If `says_ok` is true (`HMSET`), the reply is `OK`. Otherwise (`HSET`), it is the number of new
+    /// fields.
     Set {
         fields: Vec<(Bytes, Bytes)>,
         says_ok: bool,
@@ -214,8 +214,8 @@ impl Fields {
         self.0.len() - before
     }
 
-    /// Finds the indexes of the named fields in a single pass, because both the command and the hash may have thousands
-    /// of fields.
+    /// Maps each of `names` to the index of its field in the hash, or to `None` if there is no such field. Scans the
+    /// hash only once, because both the hash and `names` may have thousands of entries.
     fn indexes<'a>(&self, names: impl Iterator<Item = &'a Bytes>) -> BTreeMap<&'a [u8], Option<usize>> {
         let mut indexes: BTreeMap<&[u8], Option<usize>> = names.map(|name| (&name[..], None)).collect();
         for (index, (name, _)) in self.0.iter().enumerate() {

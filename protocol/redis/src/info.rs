@@ -71,9 +71,9 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     wanted.map(|(name, text)| format!("# {name}\r\n{text}")).collect::<Vec<_>>().join("\r\n")
 }
 
-/// Returns the keyspace section of `INFO`, with a line of key counts for each existing database. Unlike in Redis,
-/// databases with a count of zero are listed too. The counts are a few seconds old, so such a database may have keys by
-/// now, and a tool that copies the listed databases would miss them.
+/// Returns the keyspace section of `INFO`, with a line of key counts for each existing database. Unlike Redis, it also
+/// lists databases whose count is zero, because the counts are a few seconds old. Otherwise a tool that copies the
+/// listed databases could miss newly written keys.
 fn keyspace_lines(node: &NodeFacts) -> String {
     // In cluster mode, report only this node's share of the keys, because cluster clients add up the counts of all
     // nodes, as with `DBSIZE`.

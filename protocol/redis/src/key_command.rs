@@ -13,7 +13,7 @@ use crate::strings;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyCommand {
     Get,
-    /// The read of one key within an `MGET`. A value that is not a string counts as missing.
+    /// Reads one key for `MGET`. Unlike `GET`, it treats a value that is not a string as missing.
     GetAmongMany,
     Exists,
     Length,
@@ -29,8 +29,8 @@ pub enum KeyCommand {
     MemoryUsage,
     Set(Box<Set>),
     Delete,
-    /// Deletes the key depending on a comparison with the given bytes. If the flag is true, the value must equal them;
-    /// if it is false, the value must differ.
+    /// Conditionally deletes the key. With `true`, deletes it if its value equals the given bytes. With `false`,
+    /// deletes it if the value differs.
     DeleteIf(Bytes, bool),
     GetAndDelete,
     /// `GETEX`: returns the value and sets its expiry time, as Unix time in milliseconds. `None` means that it never
@@ -55,7 +55,7 @@ pub struct Set {
     pub value: Bytes,
     /// The expiry time, as Unix time in milliseconds. `None` means that the value never expires.
     pub expires_at: Option<u64>,
-    /// `KEEPTTL`: the expiry of the current value is kept, if there is one.
+    /// Whether to keep the existing value's expiry time, if it has one (`KEEPTTL`).
     pub keeps_expiry: bool,
     pub condition: SetCondition,
     pub reply: SetReply,
@@ -68,13 +68,13 @@ pub enum SetCondition {
     Absent,
     Present,
     Equal(Bytes),
-    /// The key is absent, or has a different value.
+    /// Set only if the key is absent or its value differs from these bytes.
     Different(Bytes),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetReply {
-    /// Reply with `OK`, or with null if the condition does not hold.
+    /// Reply with `OK` if the value was set, or with null if a condition such as `NX` prevented it.
     Ok,
     /// Reply with the previous value.
     Old,
@@ -146,7 +146,8 @@ impl KeyCommand {
         }
     }
 
-    /// Returns the `Set` if this is a blind write: neither its effect nor its reply depends on the current value.
+    /// Returns the inner `Set` if this command is a blind write, and otherwise `None`. A write is blind if neither its
+    /// effect nor its reply depends on the key's current value.
     pub fn as_blind_set(&self) -> Option<&Set> {
         match self {
             KeyCommand::Set(set)
@@ -176,7 +177,8 @@ impl KeyCommand {
 
     /// Applies the command to `state`, and appends the reply. After an error the state is unchanged.
     ///
-    /// Returns whether the key was written. `WATCH` notices a write even if it leaves the value the same.
+    /// Returns true if the key was written, even with the same value as before. Redis's `WATCH` must detect such writes
+    /// too.
     pub fn apply(&self, moment: &Moment, state: &mut KeyState, reply: &mut Reply<'_>) -> bool {
         if state.expires_at.is_some_and(|at| at <= moment.now) {
             state.delete();

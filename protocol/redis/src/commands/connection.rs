@@ -1,4 +1,4 @@
-//! Checks the arguments of commands about the connection and the node.
+//! Parses and validates the Redis commands that concern the connection or the server, such as `PING` and `AUTH`.
 
 use bytes::Bytes;
 
@@ -101,8 +101,9 @@ fn connection(command: ConnectionCommand) -> Parsed {
 }
 
 impl RedisCredentials {
-    /// Parses the credentials of `AUTH` or `HELLO`. A single word is either `USER:PASSWORD`, as in rondo's other
-    /// protocols, or the password of the user `default`.
+    /// Parses the credentials of `AUTH` or `HELLO`. Two arguments are the user and the password. A single argument with
+    /// a colon is `USER:PASSWORD`, as in rondo's other protocols. Without a colon, it is the password of the user
+    /// `default`.
     fn of(words: &[&[u8]]) -> Option<RedisCredentials> {
         let (user, password) = match words {
             [password] => match text(password).split_once(':') {

@@ -55,9 +55,9 @@ impl CommandError {
         CommandError { text: text.into(), aborts_transaction: false }
     }
 
-    /// Creates an error that aborts a `MULTI` transaction. It is used for commands that Redis would also refuse to
-    /// queue. It is also used for commands that only rondo refuses, because the transaction must not take effect with
-    /// one of its commands missing.
+    /// Creates an error that makes the enclosing `MULTI` transaction fail as a whole. Use it where Redis itself would
+    /// refuse to queue the command. Also use it for commands that only rondo refuses, so that a transaction never runs
+    /// with a command missing.
     pub(crate) fn aborting(text: String) -> CommandError {
         CommandError::new(text).into_aborting()
     }

@@ -1,4 +1,4 @@
-//! Checks the arguments of commands on hashes.
+//! Parses and validates the Redis hash commands, such as `HGET` and `HSET`.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Checks the arguments of commands on keys.
+//! Parses and validates the Redis string and key commands, such as `GET`, `SET` and `EXPIRE`.
 
 use bytes::Bytes;
 
@@ -42,8 +42,8 @@ pub(super) fn number(arguments: &Arguments, index: usize) -> Result<i64, Command
     integer(&arguments[index]).ok_or(CommandError::NO_INTEGER)
 }
 
-/// Checks that `text` is a valid floating-point increment. If `text` spells an infinity, such as `inf`, the error is
-/// `infinite`.
+/// Checks that `text` is a valid floating-point increment. If it is `inf` or another spelling of infinity, returns the
+/// error passed as `infinite`.
 pub(super) fn check_fraction(text: &[u8], infinite: CommandError) -> Result<(), CommandError> {
     match float(text) {
         Some(_) => Ok(()),

@@ -1,4 +1,4 @@
-//! Checks the arguments of commands that list keys.
+//! Parses and validates the Redis commands that list keys, such as `SCAN`.
 
 use core::ops::Range;
 
@@ -50,7 +50,7 @@ pub enum ListReply {
 pub enum Flushed {
     /// `FLUSHDB` empties only the keyspace that the connection has selected.
     Selected,
-    /// All numbered databases, that is, those that `SELECT` accepts by number.
+    /// `FLUSHALL` empties all keyspaces that serve as numbered Redis databases.
     Databases,
 }
 
@@ -66,7 +66,7 @@ impl KeyList {
 }
 
 impl Flushed {
-    /// The command name, for error texts.
+    /// Returns `FLUSHDB` or `FLUSHALL`, for use in error messages.
     pub fn command(self) -> &'static str {
         match self {
             Flushed::Selected => "FLUSHDB",
@@ -104,14 +104,14 @@ pub(super) struct ScanOptions {
     pub(super) has_values: bool,
 }
 
-/// Parses the cursor at index `first`, and the options after it.
+/// Parses the arguments of `SCAN` or `HSCAN`: the cursor, which is argument number `first`, and the options after it.
 pub(super) fn scan_options(arguments: &Arguments, first: usize) -> Result<ScanOptions, CommandError> {
     let cursor = core::str::from_utf8(&arguments[first]).ok().and_then(|cursor| cursor.parse().ok());
     let cursor = cursor.ok_or_else(|| CommandError::new("ERR invalid cursor".to_owned()))?;
     let mut options = ScanOptions { cursor, pattern: None, keys_max: PAGE_KEYS, type_name: None, has_values: true };
     let mut index = first + 1;
     while index < arguments.len() {
-        // Only `HSCAN` accepts `NOVALUES`.
+        // Only `HSCAN` accepts `NOVALUES`. `first` is 1 for `SCAN`, which has no key before its cursor.
         if first != 1 && arguments.is(index, "NOVALUES") {
             options.has_values = false;
             index += 1;

@@ -1,4 +1,4 @@
-//! The commands of Redis clients, with checked arguments.
+//! Parses Redis commands into validated requests.
 
 mod connection;
 mod error;
@@ -32,7 +32,8 @@ pub enum Request {
     Connection(ConnectionCommand),
 }
 
-/// A command on one key, or the same kind of command on each of several keys.
+/// A Redis request that accesses keys. It is either one command on one key, or a multi-key command such as `MGET`,
+/// split into one command per key.
 #[derive(Clone, PartialEq, Debug)]
 pub enum KeyRequest {
     One(Bytes, KeyCommand),
@@ -65,8 +66,8 @@ pub(crate) fn parse(arguments: &Arguments, moment: &Moment) -> Result<Request, C
 }
 
 impl Joined {
-    /// Appends the combined reply of a command on `count` keys to `out`. The callback `append` appends the reply for
-    /// the key at a given index.
+    /// Combines the per-key replies of a multi-key command, and appends the result to `out`. Calls `append` with each
+    /// key index below `count` to produce that key's reply.
     pub fn join(
         self,
         count: usize,

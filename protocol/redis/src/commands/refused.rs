@@ -4,7 +4,7 @@ use super::CommandError;
 use super::error::lower;
 use crate::arguments::Arguments;
 
-/// Groups of unsupported commands, each with the explanation for its error.
+/// The unsupported Redis commands, in groups. Each group has the explanation that its error message gives.
 const LACKING: &[(&str, &[&str])] = &[
     (
         "rondo has no lists",

@@ -1,4 +1,4 @@
-//! Checks the arguments of commands about scripts.
+//! Parses and validates the Redis scripting commands, such as `EVAL`.
 
 use bytes::Bytes;
 

@@ -14,7 +14,8 @@ pub(crate) struct CommandInfo {
     /// The number of arguments, including the name; -n means at least n.
     pub(crate) arity: i32,
     pub(crate) kind: CommandKind,
-    /// The indexes of the first and last key, and the step between keys. A negative last index counts from the end.
+    /// Where the keys are among the command's arguments: first index, last index and step. A negative last index counts
+    /// from the end.
     pub(crate) keys: (i32, i32, i32),
     pub(crate) summary: &'static str,
     pub(super) parse: fn(&Arguments, &Moment) -> Result<Request, CommandError>,
@@ -38,7 +39,8 @@ impl CommandInfo {
 /// The maximum length of a command name, in bytes.
 const NAME_BYTES_MAX: usize = 16;
 
-/// Packs a lower-cased name into an integer, which is faster to compare and sorts in the same order.
+/// Converts a command name to lower case and packs it into an integer. The integers compare faster than the names, and
+/// sort in the same order.
 const fn number_of(name: &[u8]) -> u128 {
     let (mut bytes, mut place) = ([0; NAME_BYTES_MAX], 0);
     while place < name.len() {
@@ -50,7 +52,7 @@ const fn number_of(name: &[u8]) -> u128 {
 
 /// Looks up a command by name, ignoring case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static CommandInfo> {
-    // Reject a name that ends with a zero byte. Packed names are padded with zeros, so it would match a shorter name.
+    // Reject a name that ends with a zero byte. `number_of` pads names with zeros, so `GET\0` would match `GET`.
     if NAME_BYTES_MAX < name.len() || name.last() == Some(&0) {
         return None;
     }
