@@ -108,7 +108,6 @@ impl Default for Keys {
             cache_mib: None,
             store_cache_mib: 64,
             filter_mib: None,
-            // The default engine, sled, usually needs twice the size of its data, and more after deletes.
             engine: "sled".to_owned(),
             disk_free_min_mib: 256,
             repair_mib_per_second: (REPAIR_BYTES_A_SECOND.get() >> 20) as i64,

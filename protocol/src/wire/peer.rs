@@ -201,7 +201,7 @@ pub enum PeerMessage {
         mark: HintMark,
     },
     /// Tells the receiver that the sender could not reach it for a while. The receiver may have missed writes, so it
-    /// should compare its data with the sender's.
+    /// should repair its data from the other replicas.
     Missed,
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive,

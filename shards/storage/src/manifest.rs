@@ -40,9 +40,11 @@ pub struct Manifest {
     pub is_sealed: bool,
     /// True if the shard has recorded data losses. The file `wounds`, which lists them, must then exist.
     pub is_wounded: bool,
-    /// The version number of the `wounds` file, which lists the ranges with lost data. It is incremented before each
-    /// change of that file. Saved repair progress includes this number. A mismatch at startup means that the saved
-    /// progress may predate a data loss.
+    /// The version number of the `wounds` file, which lists the ranges with lost data. Saved repair progress includes
+    /// this number. A mismatch at startup means that the saved progress may predate a data loss.
+    ///
+    /// Recovery adds ranges without incrementing it, because repair discards its progress for each listed range at
+    /// startup. Every other change increments it first, so no range can leave the list unnoticed.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }
@@ -98,7 +100,7 @@ impl Manifest {
     }
 
     /// Durably increments `wounds_noted`, the version number of the shard's list of data losses. Must be called before
-    /// each change of that list.
+    /// each change of that list, except for the additions that recovery makes.
     pub(crate) async fn count_wounds<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
         let next = Manifest { wounds_noted: self.wounds_noted + 1, ..self.clone() };
         next.write(disk).await?;
