@@ -378,7 +378,7 @@ impl Task {
     fn check_liveness(&mut self) -> Result<(), Error> {
         let silent_since = self.heard_at.max(self.latest_deadline);
         if self.link.session.in_flight() != 0 && silent_since.elapsed() > SILENCE_MAX {
-            return Err(lost(&self.address, "the server stopped responding with requests outstanding"));
+            return Err(lost(&self.address, "the server stopped responding while requests were waiting for an answer"));
         }
         let now = self.link.clock(Instant::now());
         self.link.session.read_clock(now, &mut self.link.out);

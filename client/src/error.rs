@@ -117,7 +117,7 @@ pub enum BadInput {
     #[error("the TTL must be greater than 0")]
     Ttl,
     /// The list of seed addresses is empty.
-    #[error("no address was given")]
+    #[error("no address was given: the client needs the address of at least one node")]
     NoAddress,
 }
 
@@ -260,10 +260,12 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::BadKey => ("bad_key", "a key must have 1 to 4096 bytes"),
         Refusal::ValueTooLarge => ("value_too_large", "a value must have at most 1048576 bytes"),
         Refusal::BadContext => {
-            ("bad_context", "the context is stale or was not returned by a get or put of this key; get the key again")
+            ("bad_context", "the causal context is stale or was not returned by a get or put of this key; get the key \
+                again")
         }
         Refusal::ContextFromFuture => {
-            ("context_from_future", "the context has a timestamp in the future; compare the clocks of the nodes")
+            ("context_from_future", "the causal context has a timestamp in the future; check that the clocks of the \
+                nodes agree")
         }
         Refusal::BadQuorum => (
             "bad_quorum",
@@ -272,12 +274,14 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         ),
         Refusal::TooManySiblings => (
             "too_many_siblings",
-            "the key has too many siblings; get it, merge them, and put with the context of the get",
+            "the key has too many siblings (concurrent values); get the key, merge its values, and put the result with \
+             the context that the get returned",
         ),
         Refusal::ClockSkew => ("clock_skew", "the node's clock differs too much from its peers; try another node"),
         Refusal::DiskFailed => ("disk_failed", "the node's disk is failing or not responding; try another node"),
         Refusal::DiskFull => ("disk_full", "the node's disk is full: it accepts only deletes; try another node"),
-        Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes; try another node"),
+        Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes of the requested data; try \
+            another node"),
         Refusal::Stopping => ("stopping", "the node is stopping; try another node"),
         Refusal::BadRequest => ("bad_request", "the node rejected the request as malformed"),
         Refusal::ReplyFull => {
@@ -292,7 +296,8 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
              in others",
         ),
         Refusal::NotRemembered => {
-            ("not_remembered", "the change may already have been applied; get the key to check its value")
+            ("not_remembered", "the change may already have been applied, but the node cannot tell; get the key to \
+                check its value")
         }
         Refusal::BadTtl => ("bad_ttl", "the TTL exceeds the keyspace's maximum; `rondo keyspace list` shows the limit"),
         Refusal::HintsFull => (

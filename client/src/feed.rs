@@ -163,7 +163,7 @@ impl Client {
         if KEY_BYTES_MAX < wanted.prefix.len() {
             exchange.fatal = Some(Error::BadInput(BadInput::Key { bytes: wanted.prefix.len() }));
         } else if tokens.is_none() {
-            let reason = format!("there is no part {index} of {count}: parts are counted from 0");
+            let reason = format!("there is no part {index} of {count} in the change feed: parts are counted from 0");
             exchange.fatal = Some(Error::unsuitable_keyspace(&options.keyspace, &reason));
         }
         let tokens = tokens.or(FeedSelection::slice(0, 1)).expect("the whole ring is a slice");

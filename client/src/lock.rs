@@ -179,14 +179,17 @@ impl Lease {
         options.check().map_err(Error::BadInput)?;
         let unsuitable = |reason| Err(Error::unsuitable_keyspace(&options.keyspace, reason));
         if !(LEASE_MIN..=LEASE_MAX).contains(&duration) || name == FENCE_KEY.as_bytes() {
-            return unsuitable("a lock needs a lease of 2 s to one day, and a name other than rondo:fence");
+            return unsuitable("a lock needs a lease of 2 s to one day, and a name other than rondo:fence, which is \
+                reserved");
         }
         let keyspace = client.keyspace(options).await?;
         if keyspace.policy != ConflictPolicy::Register {
-            return unsuitable("locks need a keyspace of registers");
+            return unsuitable("locks need a keyspace of registers: create one with `rondo keyspace create NAME \
+                --policy register`");
         }
         if keyspace.ttl_max.is_some() {
-            return unsuitable("locks need a keyspace without ttl-max, because their counter must not expire");
+            return unsuitable("locks need a keyspace without ttl-max, because their fencing token counter must not \
+                expire");
         }
         // Make the holder's name unique. `RandomState` alone is not enough, because a forked process inherits its seed.
         // So also hash the process id and the time.
@@ -218,7 +221,7 @@ impl Lease {
         if !sum.is_made {
             return Err(Error::unsuitable_keyspace(
                 &options.keyspace,
-                "the fencing token counter (key `rondo:fence`) is not a number",
+                "cannot take the lock: the fencing token counter (key `rondo:fence`) is not a number",
             ));
         }
         sum.value.and_then(|digits| str::from_utf8(&digits).ok()?.parse().ok()).ok_or_else(wrong_kind)

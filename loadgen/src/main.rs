@@ -109,7 +109,7 @@ impl TimedArguments {
 fn find_peak(timed: &TimedArguments) -> io::Result<bool> {
     if timed.run.slo.is_empty() {
         return Err(io::Error::other(
-            "specify the objectives that a rate must meet, as in --slo p99=10ms --slo errors=0.1%",
+            "--slo is missing: specify the objectives that a rate must meet, as in --slo p99=10ms --slo errors=0.1%",
         ));
     }
     let measure = |rate| measure(timed.plan(Some(rate))?);
@@ -120,7 +120,7 @@ fn find_peak(timed: &TimedArguments) -> io::Result<bool> {
         let found = if is_interrupted {
             "interrupted before any rate met the objectives"
         } else {
-            "no rate meets the objectives"
+            "no rate meets the objectives given with --slo"
         };
         publish(&timed.common, &format!("{found}\n"), document)?;
         return Ok(false);

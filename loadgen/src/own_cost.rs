@@ -94,9 +94,9 @@ impl OwnCost {
     /// Explains why the load generator, not the server, was the bottleneck; `None` if it was not.
     pub(crate) fn limit(&self, tally: &Tally) -> Option<String> {
         let waited = if self.waited > self.cpu / 4 {
-            "it competed with other processes for a CPU: give it a dedicated CPU (--cpus) or machine"
+            "rondo-loadgen competed with other processes for a CPU: give it a dedicated CPU (--cpus) or machine"
         } else {
-            "give it more --threads, or another machine"
+            "give rondo-loadgen more --threads, or another machine"
         };
         if self.busy_share > BUSY_SHARE_MAX {
             return Some(format!("a thread was busy all the time; {waited}"));

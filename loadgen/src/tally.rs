@@ -48,7 +48,8 @@ const NANOS_MIN: u64 = 100;
 const NANOS_MAX: u64 = 600_000_000_000;
 
 /// The warning shown if most gets find nothing.
-pub(crate) const MISSES: &str = "most gets found nothing, so this measures misses: `rondo-loadgen load` writes the keys first, given the same --keys, --prefix, --keyspace and --workload";
+pub(crate) const MISSES: &str = "most gets found nothing, so this measures misses: first write the keys with \
+    `rondo-loadgen load`, using the same --keys, --prefix, --keyspace and --workload";
 
 impl Kind {
     /// All kinds, in the order in which reports list them.

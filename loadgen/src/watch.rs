@@ -97,7 +97,8 @@ impl<'a> Watch<'a> {
                 }
                 Err(_) if asked_at.elapsed() < READY_WITHIN => {}
                 Err(_) => {
-                    return Err(io::Error::new(io::ErrorKind::TimedOut, "no connection could be opened within 10 s"));
+                    return Err(io::Error::new(io::ErrorKind::TimedOut, "no connection could be opened within 10 s: \
+                        check --addr, and that the server is running"));
                 }
             }
         }
@@ -123,7 +124,8 @@ impl<'a> Watch<'a> {
                 Ok(Report::Failed(error)) => return Err(error),
                 Ok(Report::Ready) => {}
                 Err(_) if heard_at.elapsed() > SILENCE_MAX => {
-                    return Err(io::Error::other("the worker threads stopped responding"));
+                    return Err(io::Error::other("the benchmark was aborted: the load generator's worker threads \
+                        stopped responding"));
                 }
                 Err(_) => continue,
             }

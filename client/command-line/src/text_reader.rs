@@ -125,7 +125,7 @@ fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
 }
 
 fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("invalid UTF-16 text ({what}): save it again, as UTF-8"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid UTF-16 text ({what}): save the file as UTF-8"))
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ pub enum SessionError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// The topology does not describe a valid ring.
-    #[error("the topology is not a valid ring: {0}")]
+    #[error("the cluster topology that the server sent is not a valid ring: {0}")]
     Ring(#[from] RingError),
     /// The server closed the connection with an error.
     #[error("the server ended the connection: {reason}")]

@@ -225,7 +225,7 @@ pub(super) fn config(arguments: &Arguments, _: &Moment) -> Parsed {
         true => {
             "cannot enable keyspace notifications, which rondo does not have: `rondo watch` follows the changes of keys"
         }
-        false => "is not supported by rondo: change settings in its configuration file",
+        false => "is not supported by rondo: change settings in the node's configuration file",
     };
     Err(CommandError::aborting(format!("ERR CONFIG {subcommand} {why}")))
 }

@@ -147,7 +147,7 @@ const LACKING: &[(&str, &[&str])] = &[
         &["copy", "move", "msetnx", "rename", "renamenx", "swapdb"],
     ),
     (
-        "rondo is administered with its own command line",
+        "rondo is administered with its own command line; see `rondo --help`",
         &[
             "acl",
             "bgrewriteaof",
