@@ -136,7 +136,7 @@ impl Request {
             [] => "create one with `rondo keyspace create NAME --policy register`".to_owned(),
             names => format!("use --keyspace {}", names.join(" or ")),
         };
-        let what = "has no registers, so it does not support conditional writes or add";
+        let what = "does not have the `register` policy, which conditional writes and `add` need";
         Err(Failure::new(Exit::Refused, format!("the keyspace {:?} {what}: {remedy}", self.keyspace)))
     }
 }

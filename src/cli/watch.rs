@@ -144,7 +144,7 @@ fn print(line: &Value) -> io::Result<()> {
 /// returned as a failure, and so is every error if `--once` is set.
 fn report(error: &Error, arguments: &WatchArguments, client: &Client) -> Result<(), Failure> {
     if error.is_retryable() && !arguments.once {
-        eprint_line(format!("rondo: changes may be delayed; trying again: {error}"));
+        eprint_line(format!("rondo: the watch was interrupted, so changes may be delayed; trying again: {error}"));
         return Ok(());
     }
     let failure = Failure::of_read(error);

@@ -180,7 +180,7 @@ fn resolve_listener(key: &str, said: &str, problems: &mut Problems) -> ListenAt 
         return nowhere;
     }
     look_up_listener(said).unwrap_or_else(|| {
-        let what = format!("the name in {said:?} does not resolve");
+        let what = format!("the host name in {said:?} does not resolve");
         problems.add_transient(key, what, format!("correct the name, or {ADDRESS_FORM}"));
         nowhere
     })
@@ -229,7 +229,7 @@ fn own_hosts(keys: &Keys) -> BTreeSet<String> {
 fn resolve_data(keys: &Keys, problems: &mut Problems) -> PathBuf {
     let said = PathBuf::from(keys.data.as_deref().unwrap_or_default());
     let data = expand_home(&said).unwrap_or_else(|why| {
-        problems.add("data", format!("{} cannot be used", said.display()), why);
+        problems.add("data", format!("{} cannot be used as the data directory", said.display()), why);
         said
     });
     if keys.data.is_none() {
@@ -306,7 +306,7 @@ fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Pro
             );
         }
         if address.port() != 0 && places[..index].iter().any(|(_, place)| place.first == *address) {
-            let what = format!("{address} is used for two purposes");
+            let what = format!("{address} is used for two purposes: two listeners cannot share one address");
             problems.add(key, what, "use a separate port for clients, peers, admin, HTTP and Redis");
         }
     }
@@ -366,7 +366,8 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
-        let what = format!("memory-mib is {allowed}, but the node may use {bound} (for {} shards)", node.shards);
+        let what = format!("memory-mib is {allowed}, but with these settings the node may use {bound} \
+            (for {} shards)", node.shards);
         problems.add(
             "memory-mib",
             what,

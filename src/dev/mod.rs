@@ -75,7 +75,7 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     plan.check_directory()?;
     plan.check_ports()?;
     for address in plan.give_up_redis_ports() {
-        eprint_line(format!("{address} is in use: that node continues without a Redis port"));
+        eprint_line(format!("{address} is in use: the node that would listen there starts without a Redis port"));
     }
     let stop = signals::listen(Hangup::Ends)?;
     plan.write(&plan.nodes)?;

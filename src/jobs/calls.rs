@@ -144,7 +144,8 @@ fn answer(call: &IncomingCall, jobs: &Jobs) -> CallAnswer {
         (Some(kind), Ok(question)) => kind.answer(&question, jobs),
         (None, _) => {
             let why =
-                format!("it runs a version of rondo that does not support calls of kind {}: upgrade it", call.kind);
+                format!("that node runs a version of rondo that does not support this request (kind \
+                    {}): upgrade it", call.kind);
             Err((StatusCode::NOT_IMPLEMENTED, why))
         }
         (_, Err(error)) => Err((StatusCode::BAD_REQUEST, format!("the request is not valid JSON: {error}"))),

@@ -200,7 +200,8 @@ impl Coverage {
             .map(|Gap { keyspace, vnodes, of }| {
                 let share = 100.0 * *vnodes as f64 / *of as f64;
                 format!(
-                    "keys of keyspace {keyspace} may be missing: those of {vnodes} of {of} virtual nodes ({share:.1} %)"
+                    "keys of keyspace {keyspace} may be missing: the backups do not fully cover {vnodes} of {of} \
+                        virtual nodes ({share:.1} %)"
                 )
             })
             .collect();

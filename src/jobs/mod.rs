@@ -159,13 +159,13 @@ impl Jobs {
         let body = move || {
             let ended = catch_unwind(AssertUnwindSafe(|| work(&lifecycle, &at_work))).unwrap_or_else(|_| {
                 at_work.stop.store(true, Ordering::Release);
-                Ended::failed("the job panicked; see the node's log")
+                Ended::failed("internal error: the job panicked; see the node's log")
             });
             totals.count(kind, &ended);
             at_work.end(ended);
         };
         let thread = std::thread::Builder::new().name(format!("job-{}", job.id)).spawn(body);
-        thread.map_err(|error| NotBegun::NotNow(format!("no thread could be started: {error}")))?;
+        thread.map_err(|error| NotBegun::NotNow(format!("cannot start a thread for the job: {error}")))?;
         tracing::info!(job = job.id, kind = kind.word(), "job started");
         let id = job.id;
         kept.jobs.push_back(job);

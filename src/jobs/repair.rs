@@ -105,11 +105,11 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
         - sum(before, |stats| stats.comparisons_missed);
     let (state, message) = match missed {
         _ if job.is_cancelled() => {
-            (JobState::Cancelled, "it was cancelled; data that was already fetched is kept".to_owned())
+            (JobState::Cancelled, "the repair was cancelled; data that was already fetched is kept".to_owned())
         }
         0 => (JobState::Done, String::new()),
         missed => {
-            let why = "the other replica is unreachable; they will run when it is back";
+            let why = "the other replica is unreachable; these comparisons will run when it is back";
             (JobState::Done, format!("{missed} comparisons could not be made: {why}"))
         }
     };

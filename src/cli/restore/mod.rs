@@ -129,7 +129,8 @@ fn restore_cluster(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
     destination.restore_keyspaces(&settings)?;
     let exit = put::restore(destination.connect(&arguments.target)?, chains, &Selection::All, arguments)?;
     if exit == Exit::Unknown {
-        eprint_line("rondo: the users will be restored once all keys are restored without being refused");
+        eprint_line("rondo: the users were not restored; they are restored when a repeated restore ends with no \
+            key refused");
     } else {
         destination.restore_access(&settings)?;
     }
@@ -179,7 +180,7 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
     }
     let resolve = |id: &String| match Chain::resolve(&repository, id)? {
         chain if chain.newest().is_unfinished() => {
-            Err(BackupError::unfit(format!("{id} is unfinished; restore another backup")))
+            Err(BackupError::unfit(format!("the backup {id} is unfinished; restore another backup")))
         }
         chain => Ok(chain),
     };
@@ -189,7 +190,8 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
     if chains.is_empty() {
         return Err(errors.swap_remove(0).into());
     }
-    errors.iter().for_each(|error| eprint_line(format!("rondo: skipped a backup: {error}")));
+    errors.iter().for_each(|error| eprint_line(format!("rondo: skipped one node's backup, which is unusable; other \
+        replicas may have its keys: {error}")));
     Ok(chains)
 }
 

@@ -50,7 +50,8 @@ pub(super) fn restore(
     let worker = Worker { client, keyspaces, groups, existing, timeout: target.timeout };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..RESTORE_GROUPS_AT_ONCE).map(|_| scope.spawn(|| worker.work())).collect();
-        let panicked = |_| Err(Failure::new(Exit::Failed, "a restore thread panicked"));
+        let panicked = |_| Err(Failure::new(Exit::Failed, "internal error: a restore thread panicked; the restore \
+            is incomplete"));
         workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(panicked))
     })?;
     bar.finish_and_clear();
@@ -239,7 +240,7 @@ impl Work {
     fn fail(&mut self, restored: Restored, error: &Error) -> Result<(), Failure> {
         if let Error::Refused { refusal: Refusal::UnknownKeyspace, .. } = error {
             let name = restored.key.keyspace().escape_ascii();
-            let text = "it was dropped meanwhile; create it, then restore again";
+            let text = "it was dropped during the restore; create it, then restore again";
             return Err(Failure::new(Exit::Refused, format!("the cluster has no keyspace {name}: {text}")));
         }
         let may_help = error.is_retryable() || error.changed() == Changed::Perhaps;
