@@ -119,7 +119,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
 
     let signal = stop.recv().unwrap_or("the signal thread's end");
     service_manager::notify("STOPPING=1");
-    tracing::info!(signal, limit = ?settings.drain_limit, "draining; a second signal exits immediately");
+    tracing::info!(signal, limit = ?settings.drain_limit, "draining requests before shutdown; a second signal exits \
+        immediately");
     Ok(end(&lifecycle, rest, settings.drain_limit))
 }
 
@@ -129,16 +130,16 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     let left = lifecycle.with_node(|node| node.drain(limit)).unwrap_or(0);
     // Wait until all REST requests are answered, which disconnects the channel `rest`.
     if rest.is_some_and(|rest| rest.recv_deadline(until) == Err(RecvTimeoutError::Timeout)) {
-        tracing::warn!("the drain timeout expired with REST requests unanswered");
+        tracing::warn!("shutting down: the drain timeout expired with REST requests unanswered");
     }
     if left > 0 {
-        tracing::warn!(left, "the drain timeout expired with requests unanswered");
+        tracing::warn!(left, "shutting down: the drain timeout expired with requests unanswered");
     }
     let LifecycleStage::Serving(node) = lifecycle.enter(LifecycleStage::Stopped) else { return Exit::Failed };
     let stopped = node.stop(Duration::ZERO);
     let cut_short = left.max(stopped.cut_short);
     if cut_short > 0 {
-        tracing::warn!(cut_short, "stopped; clients must retry the unanswered requests");
+        tracing::warn!(cut_short, "the node stopped; clients must retry the unanswered requests");
     }
     if stopped.left > 0 {
         tracing::warn!(
@@ -257,7 +258,7 @@ fn stop_with_parent(parent: u32) -> Result<(), Failure> {
     if getppid().map(Pid::as_raw_nonzero).map(|pid| pid.get() as u32) == Some(parent) {
         return Ok(());
     }
-    Err(Failure::new(Exit::Failed, "the parent process of this node has exited"))
+    Err(Failure::new(Exit::Failed, "not starting: the parent process of this node has exited"))
 }
 
 fn failed<E: Display>(what: &str) -> impl FnOnce(E) -> Failure {

@@ -72,7 +72,7 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
         return bad("the retention is shorter than the interval; keep backups at least until the next one is made");
     }
     if usize::from(u8::MAX) < to.to_string().len() {
-        return bad("the target has more than 255 bytes; choose a shorter one");
+        return bad("the path or URL of the backup target has more than 255 bytes; choose a shorter one");
     }
     check_members(lifecycle, &to)?;
     let (to, offset_seconds, since_millis) = (to.to_string(), at_seconds % every_seconds, unix_millis());

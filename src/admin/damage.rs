@@ -42,7 +42,7 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
         Some(wanted) => wanted.into_iter().map(VNode).collect(),
     };
     if let Some(VNode(whole)) = vnodes.difference(&before.all).next() {
-        return Err(conflict(format!("no data is missing in virtual node {whole}")));
+        return Err(conflict(format!("there is no loss to accept: no data is missing in virtual node {whole}")));
     }
     if let Some(VNode(healing)) = vnodes.difference(&before.for_absent).next() {
         let why =

@@ -154,7 +154,8 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
             match (order, access.authorities.len() < AUTHORITIES_MAX) {
                 (UserOrder::RetireCa, true) => {
                     return Err(conflict(
-                        "there is no second certificate authority: `rondo cluster ca --add` creates one",
+                        "nothing to retire: there is no second certificate authority; `rondo cluster ca --add` creates \
+                            one",
                     ));
                 }
                 (_, true) => access.authorities.push(authority()?),

@@ -233,7 +233,7 @@ impl Rest {
             }
             "/v1/openapi.json" => other_method(&head.method, "GET, HEAD"),
             _ => {
-                let detail = "keys are at /v1/kv/KEYSPACE/KEY; /v1/openapi.json describes the API";
+                let detail = "unknown URL path: keys are at /v1/kv/KEYSPACE/KEY; /v1/openapi.json describes the API";
                 Err(Problem::bad(StatusCode::NOT_FOUND, "no_such_path", detail))
             }
         }
@@ -243,7 +243,8 @@ impl Rest {
     async fn client(&self, head: &Parts) -> Result<Client, Problem> {
         self.clients.for_request(head, &self.entrance, &self.lifecycle).await.map_err(|error| match error {
             Some(error) => Problem::of_read(&error),
-            None => Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping"),
+            None => Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping; \
+                try later, or try another node"),
         })
     }
 

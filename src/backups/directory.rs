@@ -33,7 +33,7 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     }
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     if is_private(&existing, &mounts, std::env::var_os("NOTIFY_SOCKET").is_some()) {
-        let remedy = "choose another directory, and allow it with ReadWritePaths= in the unit";
+        let remedy = "choose another directory, and allow it with ReadWritePaths= in the systemd unit";
         return Err(format!(
             "{} is private to the service (PrivateTmp), and is deleted when the service stops; {remedy}",
             to.display()

@@ -86,7 +86,8 @@ impl RecordFile {
         let new = path.with_extension("new");
         if let Err(error) = std::fs::write(&new, json!(*record).to_string()).and_then(|()| std::fs::rename(&new, path))
         {
-            tracing::warn!(%error, "the time of the last backup could not be stored");
+            tracing::warn!(%error, "the time of the last backup could not be stored on disk; the backup itself is not \
+                affected");
         }
     }
 

@@ -172,7 +172,7 @@ impl Scheduler {
         let order = json!(PruneOrder { to: to.clone(), cutoff_millis });
         let questions = others.chain([status.node]).map(|member| (member, order.clone()));
         for error in ask(&self.lifecycle, CallKind::Prune, questions).into_iter().filter_map(Result::err) {
-            tracing::warn!(%error, "a member did not start pruning its backups; retrying after the next backup");
+            tracing::warn!(%error, "a node did not start deleting its expired backups; retrying after the next backup");
         }
     }
 }

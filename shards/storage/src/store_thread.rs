@@ -69,7 +69,7 @@ fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<F
     let work = move || {
         for task in given {
             let flushed = catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
-                Err(SortedStoreError::Failed(format!("a write panicked: {}", panic_text(&*panic))))
+                Err(SortedStoreError::Failed(format!("internal error: a write panicked: {}", panic_text(&*panic))))
             });
             if finished.send(flushed).is_err() {
                 return;
@@ -107,7 +107,7 @@ impl Turns {
         let failure = match catch_unwind(AssertUnwindSafe(|| self.run(&mut worker))) {
             Ok(Ok(())) => return,
             Ok(Err(what)) => what.to_owned(),
-            Err(panic) => format!("the storage thread panicked: {}", panic_text(&*panic)),
+            Err(panic) => format!("internal error: the storage thread panicked: {}", panic_text(&*panic)),
         };
         // Ignore a send error: it only means that the shard has stopped listening.
         let _ = self.answers.send(StoreAnswer::Failed(failure));

@@ -278,7 +278,8 @@ impl StoreWorker {
             match &found {
                 Ok(stored) => bytes += stored.as_ref().map_or(0, |stored| stored.object.len()),
                 Err(error) => {
-                    tracing::error!(token = format!("{:032x}", read.token), %error, "a stored object is unreadable");
+                    tracing::error!(token = format!("{:032x}", read.token), %error, "a read failed on this node: a \
+                        stored object is unreadable");
                 }
             }
             answers.push((read, found));
@@ -303,7 +304,8 @@ impl StoreWorker {
             // Keep the worker alive if the job panics. The sender of the job notices the failure when its reply channel
             // closes.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
-                tracing::error!(panic = panic_text(&*panic), "a task of the storage engine panicked");
+                tracing::error!(panic = panic_text(&*panic), "internal error: a task of the storage engine panicked; \
+                    the engine keeps running");
             }
             // Report any data losses after each job. This serves as a periodic report, because the shard sends a job
             // every few seconds.

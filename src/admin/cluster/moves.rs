@@ -96,7 +96,7 @@ pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -
                 ),
             };
             return Err(conflict(format!(
-                "{lost} of {all} virtual nodes would have no quorum afterwards, because {remedy}"
+                "after this change, {lost} of {all} virtual nodes would have no quorum, because {remedy}"
             )));
         }
         let is_known = |refused: &&RefusedDefault| topology.keyspace(&refused.keyspace).is_some();

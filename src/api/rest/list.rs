@@ -61,7 +61,7 @@ fn parse(query: &str) -> Result<(KeysWanted, String), Problem> {
             }
             "count" => {
                 let count = value.parse().ok().filter(|count| (1..=KEY_PAGE_KEYS_MAX as u16).contains(count));
-                wanted.count(count.ok_or_else(|| wrong("choose 1 to 10000"))?)
+                wanted.count(count.ok_or_else(|| wrong("choose 1 to 10000 keys per page"))?)
             }
             _ => wanted.cursor(value.parse().map_err(wrong)?),
         };

@@ -66,11 +66,12 @@ pub(super) async fn open<D: Disk>(
     }
     report.set_aside.extend(choice.set_bad_aside(disk, options.unix_seconds).await?);
     if choice.is_one_missing {
-        report.repaired.push("one of the two files of the manifest was missing".to_owned());
+        report.repaired.push("one of the two copies of the shard's manifest was missing".to_owned());
     }
     if is_rebuilt {
         let upto = directory.manifest.upto;
-        report.repaired.push(format!("no intact manifest was found; the sorted store reports data up to {upto}"));
+        report.repaired.push(format!("no intact manifest was found; it was rebuilt from the data files, which hold \
+            writes up to {upto}"));
     }
     read_wounds(disk, &mut directory, options, report).await?;
     take_losses(disk, sorted, &mut directory, options, report).await?;

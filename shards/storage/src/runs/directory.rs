@@ -79,7 +79,8 @@ pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunNam
         match Run::open(disk, &name.to_string(), name) {
             Ok(run) => runs.push((Arc::new(run), RunIndex::MISSING)),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(run = %name, %error, "cannot open a data file (run); moving it aside");
+                tracing::error!(run = %name, %error, "cannot open a data file: it is corrupt or in an unknown format; \
+                    moving it aside");
                 run_ready(set_aside(disk, &name.to_string(), "unusable", unix_seconds())).map_err(io::Error::other)?;
                 lost.extend(Some(name).filter(is_piece));
             }

@@ -111,7 +111,8 @@ pub(super) fn copy_record<D: RunDisk>(
     match merged.record(newest) {
         Ok(record) => writer.copy(&record, &newest.entry),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!(run = %merged.run_of(newest).name, %error, "a record cannot be read; it is marked as lost");
+            tracing::warn!(run = %merged.run_of(newest).name, %error, "a record in a data file is corrupt and cannot \
+                be read; it is marked as lost on this node");
             writer.append(&newest.key, newest.entry.lsn, Kind::Lost, &[])
         }
         Err(error) => Err(error),

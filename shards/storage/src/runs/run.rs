@@ -256,7 +256,8 @@ impl Run<StdDisk> {
     /// briefly.
     pub(crate) fn keep_whole(&self) {
         if let Err(error) = self.file.data.file().lock_shared() {
-            tracing::debug!(run = %self.label, %error, "the file cannot be locked");
+            tracing::debug!(run = %self.label, %error, "cannot lock a data file to keep compaction from freeing parts \
+                of it; continuing without the lock");
         }
     }
 }

@@ -274,7 +274,7 @@ impl<D: RunDisk> StoreState<D> {
                 .iter()
                 .find(|(known, _)| known.from <= gap.from && gap.to <= known.to && gap.upto <= known.upto);
             if !known.is_some_and(|(_, is_recorded)| *is_recorded) {
-                outcome = Err(io::Error::other(format!("keys cannot be read: {}", gap.what)));
+                outcome = Err(io::Error::other(format!("some keys cannot be read from the data files: {}", gap.what)));
             }
             if known.is_none() && unreadable.len() < WOUNDS_MAX {
                 unreadable.push((gap.clone(), false));

@@ -71,14 +71,15 @@ impl RunStore {
 
 fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "cannot lower the priority of compaction");
+        tracing::debug!(%error, "cannot lower the CPU priority of compaction; it runs at the node's priority");
     }
     let mut timeout = None;
     while state.signal.wait(timeout) {
         timeout = loop {
             let (began, written) = (Instant::now(), state.merged_bytes.load(Ordering::Relaxed));
             let step = catch_unwind(AssertUnwindSafe(|| state.compact_step()));
-            match step.unwrap_or_else(|panic| Err(io::Error::other(format!("it panicked: {}", panic_text(&*panic))))) {
+            match step.unwrap_or_else(|panic| Err(io::Error::other(format!("internal error: compaction panicked: \
+                {}", panic_text(&*panic))))) {
                 Ok(Compacted::Piece) => {
                     state.signal.note_speed(state.merged_bytes.load(Ordering::Relaxed) - written, began.elapsed());
                 }
@@ -87,7 +88,7 @@ fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
                 Ok(Compacted::NoRoom) => break Some(RETRY_INTERVAL),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => break None,
                 Err(error) => {
-                    tracing::warn!(%error, "compaction failed; retrying after the next checkpoint");
+                    tracing::warn!(%error, "compaction failed; retrying after the next memtable flush");
                     break state.is_full().then_some(RETRY_INTERVAL);
                 }
             }

@@ -143,7 +143,8 @@ impl<D: RunDisk> StoreState<D> {
                 return Ok(());
             }
         }
-        Err(io::Error::other("too many retries: compaction kept replacing the files of the key range"))
+        Err(io::Error::other("cannot rewrite the key range after too many retries: compaction kept replacing its data \
+            files"))
     }
 }
 

@@ -38,7 +38,7 @@ pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
         found.note(place(&name), what);
     }
     if manifest.value.is_none() {
-        found.note(place("manifest"), "it is missing".to_owned());
+        found.note(place("manifest"), "the shard's manifest file is missing".to_owned());
     }
     found
 }
@@ -105,7 +105,7 @@ fn check_closed(
 fn read_bounded(path: &Path, keyring: &Keyring) -> io::Result<Vec<u8>> {
     let bytes = fs::metadata(path)?.len();
     if SCRUB_SEGMENT_BYTES_MAX < bytes {
-        return Err(io::Error::other(format!("the log segment is too large: {bytes} bytes")));
+        return Err(io::Error::other(format!("the log segment is too large to be checked: {bytes} bytes")));
     }
     read_file(path, keyring, bytes)
 }

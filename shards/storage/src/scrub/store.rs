@@ -122,7 +122,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             found.bytes += u64::from(entry.spot.bytes);
             let what = match run.read(key, entry.spot, &mut self.records) {
                 Ok(record) if record.kind() != Kind::Lost => continue,
-                Ok(_) => "the record was already damaged when it was copied here".to_owned(),
+                Ok(_) => "the record was already damaged when it was copied to this data file".to_owned(),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
                 Err(error) => return Err(error),
             };

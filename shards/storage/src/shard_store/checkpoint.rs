@@ -79,7 +79,7 @@ impl ShardStore {
             Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
             Frozen::Waiting(_) | Frozen::Writing(_) => {
-                panic!("a memtable was frozen before the previous one was flushed")
+                panic!("internal error: a memtable was frozen before the previous one was flushed")
             }
         };
         let frozen = FrozenMemtable::new(table, self.last_lsn, self.hlc_bound, leftover);
@@ -92,7 +92,7 @@ impl ShardStore {
     /// move into the cache.
     pub fn checkpointed(&mut self, lsn: Lsn) {
         let Frozen::Writing(frozen) = core::mem::replace(&mut self.frozen, Frozen::None) else {
-            panic!("a checkpoint up to {lsn} finished but was never started");
+            panic!("internal error: a memtable flush up to {lsn} finished but was never started");
         };
         assert_eq!(frozen.last_lsn, lsn, "the checkpoint that ended is not the one that began");
         self.frozen = Frozen::Settling(frozen);
