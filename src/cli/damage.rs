@@ -150,7 +150,8 @@ fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
         let count = shards.iter().flat_map(|shard| shard.list("wounds")).count();
         writeln!(
             out,
-            "{count} wounds are accepted: their keys return the remaining data, or are absent if there is none"
+            "accepted the data loss in {count} damaged key ranges: their keys return the remaining data, or are absent \
+             if there is none"
         )
     })
 }
@@ -165,7 +166,7 @@ fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) ->
 /// the user types `yes`.
 fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
-        let what = "pass --yes to accept these losses; `rondo damage list` shows them";
+        let what = "accepting data loss needs confirmation: pass --yes; `rondo damage list` shows what was lost";
         return Err(Failure::new(Exit::BadInput, what));
     }
     let mut out = std::io::stderr().lock();

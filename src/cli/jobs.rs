@@ -117,7 +117,7 @@ fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Fail
     let mut heard_at = Instant::now();
     loop {
         if stop.recv_timeout(JOB_LOOK_INTERVAL).is_ok() {
-            eprint_line("cancelling; a second signal exits without waiting for the job");
+            eprint_line("cancelling the job; press Ctrl-C again to exit without waiting for it");
             http_client::post(admin, &format!("/admin/jobs/{id}/cancel"), &Value::Null)?;
         }
         match look(admin, id) {

@@ -102,8 +102,8 @@ fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "This is Redis database {database}. With the policy {policy} it refuses {refused}. If Redis clients need \
-         these, drop the keyspace: their first command recreates it with the policy register."
+        "Redis clients see this keyspace as database {database}. With the policy {policy} it refuses {refused}. If \
+         Redis clients need these, drop the keyspace: their first command recreates it with the policy register."
     ))
 }
 

@@ -204,9 +204,9 @@ fn status(target: &AdminTarget) -> Outcome {
             let (names, list) = (new.join(", "), new.join(","));
             writeln!(
                 out,
-                "{names}: rejoined with a new data directory and cannot vote until a majority of keepers \
-                 accepts it. If too many\nkeepers are affected for that: rondo cluster recover --lost {list} \
-                 --force"
+                "{names}: rejoined with a new data directory and cannot vote on cluster changes until a majority of \
+                 the\nvoting members (keepers) accepts it. If no such majority is left, run: rondo cluster recover \
+                 --lost {list} --force"
             )?;
         }
         print_sweeps(out, &cluster["sweeps"])

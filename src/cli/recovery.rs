@@ -61,8 +61,8 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
         false => {
             writeln!(
                 out,
-                "Nothing has changed yet; pass --yes to apply it. If any of them can still be started, do that \
-                 instead."
+                "Nothing has changed yet; pass --yes to apply it. If any of the lost nodes can still be started, start \
+                 it instead."
             )
         }
     }

@@ -42,8 +42,8 @@ fn describe(
             };
             let most = if copies > 1 { format!("1 to {copies}") } else { "1".to_owned() };
             Some(format!(
-                "{count} replicas are too many: {asked} keeps each key on {replicas} nodes (N = {replicas}){few}; use \
-                 {most}, one, quorum or all"
+                "the consistency level is too high: {count} replicas are too many, as {asked} keeps each key on \
+                 {replicas} nodes (N = {replicas}){few}; use {most}, one, quorum or all"
             ))
         }
         _ => None,

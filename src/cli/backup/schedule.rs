@@ -119,8 +119,8 @@ pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: keeping an unreadable backup: {backup}")));
     if !pruned.has_good_backup && !pruned.removed.is_empty() {
         eprint_line(
-            "rondo: cannot tell from this location alone which backup is good; --keep must exceed the age in `rondo \
-             status`",
+            "rondo: this location holds no complete backup of the whole cluster, so pruning cannot tell which backups \
+             are still needed; make sure --keep exceeds the age of the last good backup in `rondo status`",
         );
     }
     let verb = if arguments.dry_run { "would be removed" } else { "removed" };

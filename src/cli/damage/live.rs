@@ -34,7 +34,7 @@ pub(super) fn accept(admin: &AdminAddress, vnodes: Option<&[u16]>, is_sure: bool
         )?;
         match accepted.number("still_filled") {
             0 => Ok(()),
-            rest => writeln!(out, "{rest} more follow once they are repaired from the reachable nodes"),
+            rest => writeln!(out, "{rest} more will be served once they are repaired from the reachable nodes"),
         }
     })
 }

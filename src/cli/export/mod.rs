@@ -153,5 +153,5 @@ fn copy(
             }
         }
     }
-    Err(Failure::new(Exit::Failed, "the thread that reads the keys panicked"))
+    Err(Failure::new(Exit::Failed, "internal error: the thread that reads the keys panicked"))
 }

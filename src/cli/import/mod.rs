@@ -139,7 +139,7 @@ pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
     });
     bar.finish_and_clear();
     // Join the reader thread only on success. After a failure it may be blocked reading from a pipe.
-    let panicked = |_| Err(Failure::new(Exit::Failed, "the thread that reads the input panicked"));
+    let panicked = |_| Err(Failure::new(Exit::Failed, "internal error: the thread that reads the input panicked"));
     let notes = stored.and_then(|()| reader.join().unwrap_or_else(panicked));
     let notes = notes.and_then(|notes| if import.skip_to.is_some() { Err(changed_input()) } else { Ok(notes) });
     let notes = notes.map_err(|failure| import.explain_stop(failure))?;

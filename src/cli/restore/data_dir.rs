@@ -110,8 +110,8 @@ fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Lo
     let others: Vec<_> = manifest.keyspaces.iter().filter(|rule| rule.name != DEFAULT_KEYSPACE).collect();
     if !others.is_empty() {
         eprint_line(
-            "rondo: if this node starts a new cluster, it only has the keyspaces in its settings. Missing \
-             keyspaces:",
+            "rondo: if this node starts a new cluster, it only has the keyspaces in its settings. To create the \
+             backup's keyspaces there, run:",
         );
         let create = |rule: &KeyspaceRule| creation(&rule.name, &rule.policy, [manifest].into_iter());
         others.into_iter().for_each(|rule| eprint_line(format!("rondo:   {}", create(rule))));
@@ -121,6 +121,7 @@ fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Lo
     if losses.is_empty() && lost.is_empty() {
         return Ok(Exit::Done);
     }
-    eprint_line("rondo: missing keys are reported as unreadable: rondo damage list --data DIR");
+    eprint_line("rondo: keys that could not be restored are reported as unreadable; `rondo damage list --data DIR` \
+         shows their ranges");
     Ok(Exit::Damaged)
 }

@@ -110,21 +110,21 @@ impl Misfits {
         let mut lines = Vec::new();
         if 0 < *homeless {
             lines.push(format!(
-                "keyspace {name} does not exist (keys: {homeless}): {}",
+                "keyspace {name} does not exist, but the backup has {homeless} keys in it; create it with: {}",
                 creation(name, policy, chains.iter().map(Chain::newest))
             ));
         }
         if 0 < *too_long {
             let most = ttl_word(keyspace.and_then(|keyspace| keyspace.ttl_max));
             lines.push(format!(
-                "keyspace {name} limits the TTL to {most} (values above it: {too_long}): rondo keyspace alter \
-                 {name} --ttl-max never, and set it back to {most} after the restore"
+                "keyspace {name} limits the TTL to {most} (the backup's values above it: {too_long}); run `rondo \
+                 keyspace alter {name} --ttl-max never`, and set it back to {most} after the restore"
             ));
         }
         if 0 < *versions {
             lines.push(format!(
-                "keyspace {name} keeps one version of a key here (keys with several: {versions}): \
-                 restore into a cluster where its policy is {policy}"
+                "keyspace {name} keeps one version of a key in this cluster, but {versions} keys in the backup have \
+                 several; restore into a cluster where its policy is {policy}"
             ));
         }
         lines

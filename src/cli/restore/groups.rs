@@ -40,7 +40,7 @@ impl Groups {
                 }
                 Some(Err(name)) => {
                     self.tally.undecodable += 1;
-                    self.tally.name(format!("{name}: the backup record is not a valid object"));
+                    self.tally.name(format!("{name}: the backup record is corrupt and cannot be decoded"));
                 }
                 None => {
                     self.is_over = true;

@@ -26,13 +26,15 @@ pub(super) fn print_losses(losses: &Losses) {
     }
     let left_out = wounds.len().saturating_sub(RESTORE_TROUBLES_NAMED);
     if left_out > 0 {
-        eprint_line(format!("rondo: and in {left_out} more places; rondo backup verify names them all"));
+        eprint_line(format!("rondo: not restored: records in {left_out} more token ranges; `rondo backup verify` lists \
+             them all"));
     }
     eprint_line(format!("rondo: the backup is damaged: {records} records of it are not restored"));
     if *withheld > 0 {
         eprint_line(format!(
-            "rondo: {withheld} keys of its parents are left out too: a newer version of them may have been \
-             lost. To get the old versions, restore the parent afterwards: existing keys are kept"
+            "rondo: {withheld} keys from the earlier backups that the damaged backup is based on are not restored \
+             either, because a newer version of them may have been lost. To get the old versions, restore the parent \
+             backup afterwards: existing keys are kept"
         ));
     }
 }
