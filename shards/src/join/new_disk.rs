@@ -65,7 +65,7 @@ pub(crate) fn rejoin_with_new_disk(
         let decides_alone = known.keepers() == [own.id()];
         match at_work {
             Some(what) if NAME_FREE_WITHIN <= began.elapsed() => {
-                let remedy = "if this is a copy of its data directory, never let both run";
+                let remedy = "if this data directory is a copy of that node's, never run both nodes";
                 return Err(contradiction(format!("{what}; {remedy}")));
             }
             Some(_) => {}

@@ -56,7 +56,7 @@ impl Newcomer<'_> {
         thread::scope(|scope| {
             let ask = |address| scope.spawn(move || self.ask(address).unwrap_or_else(JoinAnswer::Failed));
             let asked: Vec<_> = addresses.iter().map(|address| (address.clone(), ask(address))).collect();
-            let failed = |_| JoinAnswer::Failed(io::Error::other("the join request failed"));
+            let failed = |_| JoinAnswer::Failed(io::Error::other("internal error: the join request panicked"));
             asked.into_iter().map(|(address, answer)| (address, answer.join().unwrap_or_else(failed))).collect()
         })
     }
@@ -228,7 +228,7 @@ fn answer_of(frame: PeerFrame) -> io::Result<JoinAnswer> {
         PeerFrame::Join(other) => Ok(JoinAnswer::Waits(other)),
         PeerFrame::Reject(reject) => Ok(JoinAnswer::Rejected(reject)),
         PeerFrame::Hello(_) | PeerFrame::Welcome(_) | PeerFrame::Proof(_) | PeerFrame::Message(..) => {
-            Err(malformed("the response does not match the request"))
+            Err(malformed("the response is not a valid reply to a join request"))
         }
     }
 }

@@ -40,14 +40,14 @@ enum DialError {
     Rejected(PeerReject),
     #[error("refused: this node is no longer a member of the cluster")]
     Removed,
-    #[error("the answer is malformed: {0}")]
+    #[error("the peer's handshake response is malformed: {0}")]
     Malformed(#[from] DecodeError),
     #[error(
         "the peer does not know the cluster key: it is a different node, or its data directory is new; check its \
          `cluster-key-file`"
     )]
     Unproved,
-    #[error("unexpected response to PEER_HELLO")]
+    #[error("the peer sent an unexpected response to the handshake (PEER_HELLO)")]
     Unexpected,
 }
 

@@ -307,7 +307,7 @@ impl Reactor {
             }
             Err(error) => {
                 self.counters.accept_failures += 1;
-                tracing::warn!(%error, "cannot hand a connection over to another shard");
+                tracing::warn!(%error, "cannot hand a new connection over to its shard; closing the connection");
             }
         }
         Next::End
@@ -344,7 +344,7 @@ impl Reactor {
             Ok(stream) => Some(self.accept(Socket::new(stream, channel, traffic), first, &rest)),
             Err(error) => {
                 self.counters.accept_failures += 1;
-                tracing::warn!(%error, "cannot accept a connection from another shard");
+                tracing::warn!(%error, "cannot take over a new connection from another shard; closing the connection");
                 None
             }
         }

@@ -71,7 +71,7 @@ pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(
             wanted,
             connections_max,
             runs,
-            "the open file limit restricts connections and data files: see ulimit -n"
+            "the open file limit is low, which limits the number of connections and data files; raise it with ulimit -n"
         );
     }
     Ok(())

@@ -80,7 +80,7 @@ fn run(calls: &Receiver<Box<ScriptCall>>, counts: &CallCounts, mesh: &Mesh) {
             // Replace the interpreter, because its state is unknown after a panic, which is already logged. Clients
             // then resend their script texts.
             interpreter = Interpreter::default();
-            b"-ERR the Lua interpreter failed on this script\r\n".to_vec()
+            b"-ERR internal error: the Lua interpreter failed on this script\r\n".to_vec()
         });
         counts.finished.fetch_add(1, Ordering::Relaxed);
         mesh.run(call.home, WaitForRoom::Always, move |reactor| reactor.finish_script(*call, Some(reply)));

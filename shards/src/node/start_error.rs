@@ -46,7 +46,7 @@ pub enum StartError {
         /// True if the error may be transient; see [`StartError::may_pass`].
         may_pass: bool,
     },
-    #[error("the executor of shard {} did not start: {reason}", shard.0)]
+    #[error("the thread of shard {} did not start: {reason}", shard.0)]
     Executor { shard: ShardIndex, reason: String },
 }
 

@@ -209,7 +209,7 @@ pub(crate) fn keep(
             TopologyTask::Keep(durable_state) => {
                 let kept = write_topology(&directory, &keyring, &durable_state.encode());
                 if let Err(error) = &kept {
-                    tracing::error!(%error, "cannot save the topology; retrying");
+                    tracing::error!(%error, "cannot save the cluster topology in the data directory; retrying");
                 }
                 let is_durable = kept.is_ok();
                 mesh.run(FIRST_SHARD, WaitForRoom::Always, move |reactor| {
@@ -242,7 +242,8 @@ pub(crate) fn keep(
                     outlook.adopt(view, &mesh);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the topology that the cluster agreed on is not a valid token ring")
+                    tracing::error!(%error, "the new cluster topology is not a valid token ring; this node cannot \
+                        apply it")
                 }
             },
         }

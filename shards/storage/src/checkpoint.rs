@@ -46,7 +46,8 @@ pub async fn finish_checkpoint<D: Disk>(
     next.write(writer.disk()).await?;
     *manifest = next;
     if let Err(error) = writer.remove_before(first_needed).await {
-        tracing::warn!(%error, "cannot delete obsolete log segments; retrying at the next checkpoint");
+        tracing::warn!(%error, "cannot delete obsolete write-ahead log segments; retrying after the next memtable \
+            flush");
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ pub enum BackupError {
     )]
     Cut,
     /// The shard's sorted store could not be read.
-    #[error("the store of shard {shard} cannot be copied: {what}")]
+    #[error("cannot copy the data of shard {shard}: {what}")]
     Store { shard: u16, what: String },
     /// The parent of an incremental backup is damaged. A full backup is still possible, because it needs no parent.
     #[error("cannot read the parent backup: {0}")]

@@ -60,7 +60,7 @@ impl CatalogueHeader {
         }
         let is_level = |(_, level, counted_level): &(_, u8, u8)| level <= counted_level && *counted_level <= LEVEL_MAX;
         let is_valid = header.stale.is_in_order() && header.sampled.iter().all(is_level);
-        if is_valid { Ok(header) } else { Err(damaged("the key catalogue's header has invalid ranges or levels")) }
+        if is_valid { Ok(header) } else { Err(damaged("the key catalogue's header is corrupt: it has invalid values")) }
     }
 }
 

@@ -85,7 +85,7 @@ impl CatalogueWriter {
         let upto = store.durable_upto().map_err(io::Error::other)?;
         let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(StorageBug::OutdatedCatalogueCounts);
         if !is_whole || !is_current || !store.losses().is_empty() {
-            tracing::info!("the catalogue is behind the sorted store; updating it in the background");
+            tracing::info!("the key catalogue (the index of key names) is out of date; updating it in the background");
             open.make_stale(WHOLE_RING);
         }
         (open.seal, open.upto) = (open.seal.max(seal), upto);
