@@ -60,7 +60,8 @@ impl Subscriptions {
             is_event || subscription.has_patterns && *name == "*"
         };
         if subscription.begins && !subscription.names.iter().all(is_of_sentinel) {
-            let why = "rondo has no publish and subscribe, only the channels of a Sentinel, such as +switch-master; `rondo watch` follows the changes of keys";
+            let why = "rondo has no publish and subscribe, except for Sentinel channels such as +switch-master; to \
+                follow changes to keys, use `rondo watch`";
             return Err(CommandError::new(format!("ERR unknown command '{command}': {why}")));
         }
         let known = if subscription.has_patterns { &mut self.patterns } else { &mut self.channels };

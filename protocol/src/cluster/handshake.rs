@@ -53,14 +53,15 @@ pub fn judge(
         let remedy = "restart the node that is in the wrong cluster with an empty directory and `join` in its settings";
         (RejectReason::OtherCluster, format!("{me} belongs to cluster {own}, and {name} belongs to {other}: {remedy}"))
     } else if hello.target.node != view.me {
-        (RejectReason::WrongTarget, format!("this is {me}, but the connection was meant for another member"))
+        (RejectReason::WrongTarget, format!("the connection reached node {me}, but was meant for another member: check \
+            the addresses of the nodes"))
     } else if view.ring.node(caller).is_none() || caller == view.me {
         let remedy = "start it with an empty directory and `join` in its settings";
         (RejectReason::UnknownNode, format!("{name:?} is not a member of the cluster of {me}: {remedy}"))
     } else if known_key.is_some() && credentials.key.is_none() {
         (
             RejectReason::Version,
-            format!("the links of this cluster use TLS, and {name} does not support it: upgrade that node"),
+            format!("this cluster uses TLS between nodes, and {name} does not support it: upgrade that node"),
         )
     } else if known_key.is_some()
         && known_key != credentials.key

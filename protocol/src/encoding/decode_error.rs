@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The first two bytes are not those of a rondo frame.
-    #[error("not a rondo frame: magic {found:#06x}")]
+    #[error("not a rondo frame: the magic number {found:#06x} is not that of rondo's protocol")]
     BadMagic { found: u16 },
     /// The frame has an unsupported protocol version.
     #[error("protocol version {found} is not supported (expected version 1)")]
@@ -13,7 +13,7 @@ pub enum DecodeError {
     #[error("{what}: {found} exceeds the limit of {max}")]
     TooLong { what: &'static str, found: usize, max: usize },
     /// The checksum is wrong.
-    #[error("checksum mismatch: the frame has {found:#010x}, computed {computed:#010x}")]
+    #[error("the message is corrupt: checksum mismatch (received {found:#010x}, computed {computed:#010x})")]
     BadChecksum {
         found: u32,
         /// The checksum of the received bytes.
@@ -23,7 +23,7 @@ pub enum DecodeError {
     #[error("truncated message: cannot read {what} at offset {offset}")]
     Truncated { what: &'static str, offset: usize },
     /// The body is longer than its fields.
-    #[error("{extra} unexpected bytes after the message body")]
+    #[error("malformed message: {extra} unexpected bytes after the message body")]
     TrailingBytes { extra: usize },
     /// A field has an invalid value.
     #[error("invalid {what}: {found}")]

@@ -31,10 +31,10 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), ObjectDecodeError> {
     for _ in 0..counts.siblings {
         let (dot, end) = check_sibling(bytes, at)?;
         if before >= Some(dot) {
-            return wrong("siblings are out of order", at);
+            return wrong("the siblings (concurrent versions) are out of order", at);
         }
         if !vector.covers(dot) {
-            return wrong("a sibling is not covered by the version vector", at);
+            return wrong("a sibling (concurrent version) is missing from the version vector", at);
         }
         (at, before) = (end, Some(dot));
     }
@@ -71,7 +71,7 @@ fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeEr
     };
     let header = SiblingHeader::read(header);
     if header.dot.hlc.0 == 0 {
-        return wrong("a sibling has timestamp 0", at);
+        return wrong("a sibling (concurrent version) has timestamp 0", at);
     }
     let value_bytes_max = match header.kind {
         KIND_VALUE | KIND_EXPIRING => VALUE_BYTES_MAX,

@@ -296,7 +296,7 @@ impl RegisterRecord {
         let is_small = record.value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
         let is_ours =
             is_small && record.expires_at.is_none_or(|expiry| expiry.millis() != 0) && record.to_bytes() == *bytes;
-        if is_ours { Ok(()) } else { Err(wrong("the register has a non-canonical encoding")) }
+        if is_ours { Ok(()) } else { Err(wrong("the register's value is too long or is incorrectly encoded")) }
     }
 
     pub(crate) fn read(bytes: Bytes) -> Result<RegisterRecord, DecodeError> {

@@ -39,13 +39,14 @@ pub enum RingError {
     #[error("a ring needs at least one node")]
     Empty,
     /// There are more nodes than vnodes.
-    #[error("too many nodes ({nodes}) for {vnodes} virtual nodes")]
+    #[error("the ring cannot have more nodes ({nodes}) than virtual nodes ({vnodes})")]
     TooManyNodes { nodes: usize, vnodes: usize },
     /// The name of a node or rack is empty, too long or has invalid characters.
     #[error("{name:?} is not a valid node or rack name: use 1 to {NODE_NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -")]
     BadName { name: String },
     /// The list of vnode owners has the wrong length or refers to unknown nodes, or the nodes are not sorted by name.
-    #[error("expected one owner per vnode, with nodes sorted by name; got {owners} owners for {vnodes} vnodes")]
+    #[error("invalid ring ({owners} owners for {vnodes} virtual nodes): each virtual node must be owned by one known \
+        node, and the nodes must be sorted by name")]
     OwnersUnfit {
         owners: usize,
         /// The expected number of owners.

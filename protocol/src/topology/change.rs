@@ -126,7 +126,8 @@ pub enum ChangeError {
     GivenUp { name: String },
     /// A request to replace a member's data directory is stale. The directory was replaced again in the meantime, and
     /// this request would undo that.
-    #[error("the data directory of {name} was replaced again while this change was pending")]
+    #[error("the request to replace the data directory of {name} is out of date: the directory has been replaced \
+        again")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
@@ -146,7 +147,7 @@ pub enum ChangeError {
     )]
     KeepsKeys { name: String },
     /// The topology has changed since the change was planned.
-    #[error("the topology has changed since this change was planned (epoch {planned}, now {found}); plan it again")]
+    #[error("the topology has changed from version {planned} to {found} since this change was planned; plan it again")]
     OldPlan {
         /// The epoch of the plan.
         planned: u64,

@@ -61,7 +61,7 @@ pub enum CallFailure {
     #[error("too many calls to other nodes are in progress: try again later")]
     Busy,
     /// The body exceeds the size limit. Nothing was sent.
-    #[error("the request has more than {CALL_BODY_BYTES_MAX} bytes")]
+    #[error("the request to the node was not sent: it exceeds the limit of {CALL_BODY_BYTES_MAX} bytes")]
     TooLong,
     /// The call timed out, and may have been executed.
     #[error("the call timed out; it may still have taken effect")]

@@ -103,7 +103,7 @@ impl Shard {
                 Ok(()) => drop(deletes_written.fetch_max(upto.0, Ordering::Release)),
                 Err(error) => tracing::warn!(
                     %error,
-                    "cannot flush deletes to the data files early; the next checkpoint writes them"
+                    "cannot flush deletes to the data files early; the next regular flush writes them"
                 ),
             }));
         }

@@ -129,12 +129,12 @@ impl Shard {
             StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
             StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {
-                tracing::error!(shard, reason, "cannot write a checkpoint; retrying");
+                tracing::error!(shard, reason, "cannot flush recent writes to the data files; retrying");
                 self.counters.store_failures += 1;
                 self.cold_reads.trouble = Some(reason);
             }
             StoreAnswer::Up => {
-                tracing::info!(shard, "checkpoints can be written again");
+                tracing::info!(shard, "flushing writes to the data files works again");
                 self.cold_reads.trouble = None;
                 self.maintenance.is_stale = true;
             }

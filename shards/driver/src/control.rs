@@ -280,7 +280,7 @@ impl Shard {
         }
         if topology.has_keys() && member.key.is_none() {
             let message = format!(
-                "the links of this cluster use TLS, and {} does not support it: upgrade that node",
+                "this cluster uses TLS between nodes, and {} does not support it: upgrade that node",
                 member.name
             );
             return reject(RejectReason::Version, message);
@@ -304,7 +304,8 @@ impl Shard {
         }
         let is_expected = |node| control.gossip.said_by(node).is_none() && now.instant - control.adopted < HEARD_WITHIN;
         if known.is_some_and(|known| is_other(known) && is_expected(known.id())) {
-            return reject(RejectReason::NotYet, format!("{} has only just joined the cluster", member.name));
+            return reject(RejectReason::NotYet, format!("a member called {} has only just joined the cluster and may \
+                still be running; try again", member.name));
         }
         if known.is_some() || join.former != 0 {
             // Admit an existing member immediately, so that restoring its data need not wait for a majority. It
@@ -319,7 +320,7 @@ impl Shard {
         if !control.agreement.is_busy() {
             self.request(now, NOBODY, TopologyChange::Join(member.clone()), out);
         }
-        reject(RejectReason::NotYet, "the members have not agreed yet; try again".to_owned())
+        reject(RejectReason::NotYet, "the members have not agreed yet to admit the new node; try again".to_owned())
     }
 
     /// If the peer that sent `hello` has been removed from the cluster, returns the topology to send to it. The peer

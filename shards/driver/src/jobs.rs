@@ -141,7 +141,7 @@ impl Shard {
         tracing::error!(
             shard = self.index.0,
             wounds = wounds.len(),
-            "stored objects are damaged; they are marked as lost on this replica"
+            "stored values are corrupt; their keys are marked as lost on this replica"
         );
         self.store.add_wounds(wounds);
         (self.log.owes_wounds, self.log.has_unrecorded_loss) = (true, true);

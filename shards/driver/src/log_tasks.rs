@@ -221,7 +221,8 @@ impl Shard {
                 self.maintenance.is_stale = true;
             }
             LogDone::CheckpointRefused { table, error } => {
-                tracing::warn!(shard = self.index.0, %error, "cannot finish a checkpoint; retrying");
+                tracing::warn!(shard = self.index.0, %error, "cannot finish flushing recent writes to the data files; \
+                    retrying");
                 self.store.checkpoint_failed();
                 self.checkpoint.applied = Some(table);
                 self.disk.refused(Attempt::Checkpoint, error.trouble(), error.to_string(), since_start(now));
@@ -237,7 +238,7 @@ impl Shard {
                 tracing::warn!(
                     shard = self.index.0,
                     %error,
-                    "cannot save the list of lost key ranges to disk; retrying"
+                    "cannot record on disk which key ranges this replica has lost; retrying"
                 );
                 self.log.owes_wounds = true;
                 self.log.note_not_before = now.instant + NOTE_AGAIN_AFTER;
@@ -265,7 +266,7 @@ impl Shard {
                     tracing::warn!(
                         shard = self.index.0,
                         %error,
-                        "cannot record the end position of the write-ahead log"
+                        "cannot record the end position of the write-ahead log at shutdown; shutting down anyway"
                     );
                 }
                 self.log.end = End::Sealed { is_durable: true };

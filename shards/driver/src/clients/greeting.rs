@@ -49,8 +49,8 @@ pub fn greet(
             None => {
                 let ClientHello { version_min, version_max, .. } = hello;
                 let message = format!(
-                    "this node supports protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, the client \
-                     {version_min} to {version_max}"
+                    "this node supports protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, but the client \
+                     supports {version_min} to {version_max}: upgrade the older of the two"
                 );
                 refuse(ErrorCode::Version, message)
             }

@@ -86,7 +86,7 @@ impl Connections {
         match query.merge(batch.replies()) {
             Ok(page) => self.finish(call, &Reply::Keys(&page), now),
             Err(DataReply::PeerTooOld { name }) => {
-                let message = format!("{name} cannot list keys yet: upgrade it");
+                let message = format!("node {name} runs a version of rondo that cannot list keys yet: upgrade it");
                 let error = ErrorReply { code: ErrorCode::PeerTooOld, ends_connection: false, message };
                 self.finish(call, &Reply::Error(&error), now);
             }

@@ -137,7 +137,8 @@ pub(super) fn lifetimes_of(keyspace: &Keyspace) -> Lifetimes {
 fn refuse_keyspace(name: &str, keyspace: Option<&Keyspace>) -> Option<String> {
     match keyspace {
         Some(keyspace) if keyspace.policy == ConflictPolicy::Siblings => {
-            Some(format!("ERR keyspace {name} keeps concurrent versions of a value, which Redis clients cannot merge"))
+            Some(format!("ERR cannot use keyspace {name}: it keeps concurrent versions of a value, which Redis \
+                clients cannot merge"))
         }
         Some(_) => None,
         None if database_of(name).is_some() => None,

@@ -12,7 +12,7 @@ pub(super) const SEQUENCE_FAILED: &str = "TRYAGAIN not executed, because an earl
 
 /// The error for a read that was combined into one request with a write whose outcome is unknown. The read is not
 /// retried, because it could then see the writes of later commands.
-pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN too few replicas have answered in time";
+pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN the read failed: too few replicas have answered in time";
 
 pub(super) const NO_RIGHT_FOR_SCRIPTS: &str =
     "NOPERM this user has no permission to run scripts: they require read access to the keyspace";
@@ -50,7 +50,8 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         | DataReply::Edited { .. }
         | DataReply::Watched { .. }
         | DataReply::Keys { .. } => return None,
-        DataReply::PeerTooOld { name } => return Some(format!("ERR {name} cannot list keys yet: upgrade it")),
+        DataReply::PeerTooOld { name } => return Some(format!("ERR node {name} runs a version of rondo that cannot \
+            list keys yet: upgrade it")),
     };
     let text = match refusal {
         Refusal::Busy | Refusal::EpochTooOld | Refusal::DeadlinePassed => {
@@ -63,7 +64,7 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         // keyspace was found.
         Refusal::UnknownKeyspace if is_read => "NOPERM this user has no permission to read this keyspace",
         Refusal::UnknownKeyspace => "NOPERM this user has no permission to write to this keyspace",
-        Refusal::ClockSkew => "READONLY this node's clock differs too much from the other nodes",
+        Refusal::ClockSkew => "READONLY this node's clock differs too much from the other nodes; try another node",
         Refusal::DiskFailed => "READONLY this node's disk is failing",
         Refusal::Unreadable => "READONLY this node cannot read its stored data",
         Refusal::Stopping => "READONLY this node is stopping; try another node",
