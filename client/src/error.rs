@@ -259,14 +259,14 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::UnknownKeyspace => ("unknown_keyspace", "there is no keyspace of that name"),
         Refusal::BadKey => ("bad_key", "a key must have 1 to 4096 bytes"),
         Refusal::ValueTooLarge => ("value_too_large", "a value must have at most 1048576 bytes"),
-        Refusal::BadContext => {
-            ("bad_context", "the causal context is stale or was not returned by a get or put of this key; get the key \
-                again")
-        }
-        Refusal::ContextFromFuture => {
-            ("context_from_future", "the causal context has a timestamp in the future; check that the clocks of the \
-                nodes agree")
-        }
+        Refusal::BadContext => (
+            "bad_context",
+            "the causal context is stale or was not returned by a get or put of this key; get the key again",
+        ),
+        Refusal::ContextFromFuture => (
+            "context_from_future",
+            "the causal context has a timestamp in the future; check that the clocks of the nodes agree",
+        ),
         Refusal::BadQuorum => (
             "bad_quorum",
             "R and W must be between 1 and the key's replica count (N, or the node count if that is lower), and cannot \
@@ -280,8 +280,9 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::ClockSkew => ("clock_skew", "the node's clock differs too much from its peers; try another node"),
         Refusal::DiskFailed => ("disk_failed", "the node's disk is failing or not responding; try another node"),
         Refusal::DiskFull => ("disk_full", "the node's disk is full: it accepts only deletes; try another node"),
-        Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes of the requested data; try \
-            another node"),
+        Refusal::Unreadable => {
+            ("unreadable", "the node could not read the stored bytes of the requested data; try another node")
+        }
         Refusal::Stopping => ("stopping", "the node is stopping; try another node"),
         Refusal::BadRequest => ("bad_request", "the node rejected the request as malformed"),
         Refusal::ReplyFull => {
@@ -295,10 +296,10 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
             "the keyspace does not support this operation: use `change` in register keyspaces, and `put` or `delete` \
              in others",
         ),
-        Refusal::NotRemembered => {
-            ("not_remembered", "the change may already have been applied, but the node cannot tell; get the key to \
-                check its value")
-        }
+        Refusal::NotRemembered => (
+            "not_remembered",
+            "the change may already have been applied, but the node cannot tell; get the key to check its value",
+        ),
         Refusal::BadTtl => ("bad_ttl", "the TTL exceeds the keyspace's maximum; `rondo keyspace list` shows the limit"),
         Refusal::HintsFull => (
             "hints_full",

@@ -179,17 +179,20 @@ impl Lease {
         options.check().map_err(Error::BadInput)?;
         let unsuitable = |reason| Err(Error::unsuitable_keyspace(&options.keyspace, reason));
         if !(LEASE_MIN..=LEASE_MAX).contains(&duration) || name == FENCE_KEY.as_bytes() {
-            return unsuitable("a lock needs a lease of 2 s to one day, and a name other than rondo:fence, which is \
-                reserved");
+            return unsuitable(
+                "a lock needs a lease of 2 s to one day, and a name other than rondo:fence, which is reserved",
+            );
         }
         let keyspace = client.keyspace(options).await?;
         if keyspace.policy != ConflictPolicy::Register {
-            return unsuitable("locks need a keyspace of registers: create one with `rondo keyspace create NAME \
-                --policy register`");
+            return unsuitable(
+                "locks need a keyspace of registers: create one with `rondo keyspace create NAME --policy register`",
+            );
         }
         if keyspace.ttl_max.is_some() {
-            return unsuitable("locks need a keyspace without ttl-max, because their fencing token counter must not \
-                expire");
+            return unsuitable(
+                "locks need a keyspace without ttl-max, because their fencing token counter must not expire",
+            );
         }
         // Make the holder's name unique. `RandomState` alone is not enough, because a forked process inherits its seed.
         // So also hash the process id and the time.

@@ -31,8 +31,9 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<()> {
     }
     let exporter = PrometheusBuilder::new().with_http_listener(address).upkeep_timeout(METRICS_UPKEEP);
     let exporter = exporter.set_buckets(&BUCKETS).map_err(io::Error::other)?;
-    exporter.install().map_err(|error| io::Error::other(format!("cannot serve metrics on --metrics-listen {address}: \
-        {error}")))
+    exporter
+        .install()
+        .map_err(|error| io::Error::other(format!("cannot serve metrics on --metrics-listen {address}: {error}")))
 }
 
 /// Calls `connect` with metrics disabled. `connect` creates a client that only fetches the topology, and those requests

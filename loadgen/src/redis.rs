@@ -136,8 +136,12 @@ impl<T> RedisSession<T> {
     fn take_welcome(&mut self, reply: Reply<'_>) -> io::Result<()> {
         match reply {
             Reply::Line(b"PONG") => self.is_welcome = true,
-            Reply::Error(line) => return Err(wrong(&format!("the server answered PING with the error \
-                {:?}", String::from_utf8_lossy(line)))),
+            Reply::Error(line) => {
+                return Err(wrong(&format!(
+                    "the server answered PING with the error {:?}",
+                    String::from_utf8_lossy(line)
+                )));
+            }
             Reply::Line(_) | Reply::Value(_) => return Err(wrong("the server does not answer PING with PONG")),
         }
         Ok(())
@@ -200,8 +204,8 @@ fn first_reply(bytes: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
         let is_possible = bytes.len() < REDIS_LINE_BYTES_MAX && bytes.first().is_none_or(|kind| b"+-:$".contains(kind));
         return if is_possible { Ok(None) } else { Err(wrong("the server's reply is not valid Redis protocol")) };
     };
-    let line = bytes[..end].strip_suffix(b"\r").ok_or_else(|| wrong("a line of the server's reply does not end with \
-        CRLF"))?;
+    let line =
+        bytes[..end].strip_suffix(b"\r").ok_or_else(|| wrong("a line of the server's reply does not end with CRLF"))?;
     let (kind, line) = line.split_first().ok_or_else(|| wrong("the server's reply is not valid Redis protocol"))?;
     let start = end + 1;
     match kind {

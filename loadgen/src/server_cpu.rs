@@ -11,12 +11,12 @@ const TICKS_PER_SECOND: u64 = 100;
 pub(crate) fn time_of(pids: &[u32]) -> io::Result<Duration> {
     let mut ticks = 0;
     for pid in pids {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))
-            .map_err(|error| io::Error::new(error.kind(), format!("cannot read the CPU time of --server-pid process \
-                {pid}: {error}")))?;
-        let (user, system) =
-            parse_stat(&stat).ok_or_else(|| io::Error::other(format!("cannot read the server's CPU time: \
-                /proc/{pid}/stat has an unexpected format")))?;
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot read the CPU time of --server-pid process {pid}: {error}"))
+        })?;
+        let (user, system) = parse_stat(&stat).ok_or_else(|| {
+            io::Error::other(format!("cannot read the server's CPU time: /proc/{pid}/stat has an unexpected format"))
+        })?;
         ticks += user + system;
     }
     Ok(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))

@@ -54,8 +54,9 @@ impl FromStr for Slo {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Slo, String> {
-        let (name, bound) = text.split_once('=').ok_or_else(|| format!("{text:?} has no '=': an objective is \
-            NAME=LIMIT; try p99=10ms"))?;
+        let (name, bound) = text
+            .split_once('=')
+            .ok_or_else(|| format!("{text:?} has no '=': an objective is NAME=LIMIT; try p99=10ms"))?;
         let bound = if name == "errors" {
             Bound::Errors { share_max: parse_share(bound)? }
         } else {

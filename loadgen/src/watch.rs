@@ -97,8 +97,10 @@ impl<'a> Watch<'a> {
                 }
                 Err(_) if asked_at.elapsed() < READY_WITHIN => {}
                 Err(_) => {
-                    return Err(io::Error::new(io::ErrorKind::TimedOut, "no connection could be opened within 10 s: \
-                        check --addr, and that the server is running"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::TimedOut,
+                        "no connection could be opened within 10 s: check --addr, and that the server is running",
+                    ));
                 }
             }
         }
@@ -124,8 +126,9 @@ impl<'a> Watch<'a> {
                 Ok(Report::Failed(error)) => return Err(error),
                 Ok(Report::Ready) => {}
                 Err(_) if heard_at.elapsed() > SILENCE_MAX => {
-                    return Err(io::Error::other("the benchmark was aborted: the load generator's worker threads \
-                        stopped responding"));
+                    return Err(io::Error::other(
+                        "the benchmark was aborted: the load generator's worker threads stopped responding",
+                    ));
                 }
                 Err(_) => continue,
             }

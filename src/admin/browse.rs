@@ -39,8 +39,10 @@ impl Admin {
         let client = self.clients.for_request(head, &self.entrance, &self.lifecycle).await;
         client.map_err(|error| match error {
             Some(error) => refusal(StatusCode::SERVICE_UNAVAILABLE, error),
-            None => refusal(StatusCode::SERVICE_UNAVAILABLE, "the node is starting or stopping; try later, or try \
-                another node"),
+            None => refusal(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the node is starting or stopping; try later, or try another node",
+            ),
         })
     }
 }

@@ -18,8 +18,10 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Ref
         LifecycleStage::Starting(StartStep::Joining | StartStep::Unfounded) => Ok(()),
         LifecycleStage::Serving(node) => {
             let status = node.status();
-            Err(conflict(format!("{} is a member of a cluster already (cluster ID \
-                {:016x})", status.name, status.view.cluster_id)))
+            Err(conflict(format!(
+                "{} is a member of a cluster already (cluster ID {:016x})",
+                status.name, status.view.cluster_id
+            )))
         }
         LifecycleStage::Starting(_) | LifecycleStage::Stopped => Err(health::readiness(stage)),
     })?;
@@ -27,8 +29,8 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Ref
     // Create the cluster on a blocking thread, because the call blocks while this node contacts the others.
     let lifecycle = Arc::clone(&admin.lifecycle);
     let founded = tokio::task::spawn_blocking(move || lifecycle.found()).await.ok().flatten();
-    let founded = founded.ok_or_else(|| failed("the node did not respond to the request to create the cluster; check \
-        `rondo status`"))?;
+    let founded = founded
+        .ok_or_else(|| failed("the node did not respond to the request to create the cluster; check `rondo status`"))?;
     let topology = founded.map_err(|why| failed(&why))?;
     admin.lifecycle.entered().await;
     let members: Vec<&str> = topology.members.iter().map(|member| member.name.as_str()).collect();

@@ -155,7 +155,7 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
                 (UserOrder::RetireCa, true) => {
                     return Err(conflict(
                         "nothing to retire: there is no second certificate authority; `rondo cluster ca --add` creates \
-                            one",
+                         one",
                     ));
                 }
                 (_, true) => access.authorities.push(authority()?),

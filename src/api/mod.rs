@@ -243,8 +243,11 @@ impl Rest {
     async fn client(&self, head: &Parts) -> Result<Client, Problem> {
         self.clients.for_request(head, &self.entrance, &self.lifecycle).await.map_err(|error| match error {
             Some(error) => Problem::of_read(&error),
-            None => Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping; \
-                try later, or try another node"),
+            None => Problem::bad(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "not_serving",
+                "the node is starting or stopping; try later, or try another node",
+            ),
         })
     }
 

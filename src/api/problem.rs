@@ -61,8 +61,11 @@ impl Problem {
     }
 
     pub(super) fn wrong_kind() -> Problem {
-        Problem::bad(StatusCode::BAD_GATEWAY, "protocol", "internal error: the node's response type does not match the \
-            request")
+        Problem::bad(
+            StatusCode::BAD_GATEWAY,
+            "protocol",
+            "internal error: the node's response type does not match the request",
+        )
     }
 
     pub(super) fn stopping() -> Problem {

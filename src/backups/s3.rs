@@ -294,7 +294,8 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
     let values = [Key::AccessKeyId, Key::Token, Key::Region].map(|key| builder.get_config_value(&key));
     if values.iter().flatten().any(|value| !value.bytes().all(|byte| byte.is_ascii_graphic())) {
         return Err("the S3 access key ID, session token or region is invalid: an AWS_ variable contains a space, a \
-            line break or another invalid character".to_owned());
+            line break or another invalid character"
+            .to_owned());
     }
     Ok(())
 }

@@ -92,8 +92,11 @@ pub(crate) fn batch(arguments: BatchArguments) -> Outcome {
 fn parse(line: &[u8]) -> Result<Step, String> {
     let text = str::from_utf8(line).map_err(|error| {
         let place = error.valid_up_to();
-        format!("the line is not UTF-8 text (byte 0x{:02x} in column {}): save the file as \
-             UTF-8", line[place], place + 1)
+        format!(
+            "the line is not UTF-8 text (byte 0x{:02x} in column {}): save the file as UTF-8",
+            line[place],
+            place + 1
+        )
     })?;
     let start = text.trim_start();
     if !start.starts_with('{') || start.trim_end() == "{" {

@@ -50,13 +50,12 @@ pub(crate) struct HttpAnswer {
 }
 
 /// Advice for users who lack permission to open the admin socket.
-pub(crate) const SOCKET_REMEDY: &str = "run the command as the node's system user, or set RONDO_USER and \
-     RONDO_PASSWORD";
+pub(crate) const SOCKET_REMEDY: &str =
+    "run the command as the node's system user, or set RONDO_USER and RONDO_PASSWORD";
 
 /// Advice for users whose request needs a login.
-const LOGIN_REMEDY: &str =
-    "set RONDO_USER and RONDO_PASSWORD, or on the node's machine pass --admin-port DIR/admin.sock, where DIR is its \
-     data directory";
+const LOGIN_REMEDY: &str = "set RONDO_USER and RONDO_PASSWORD, or on the node's machine pass --admin-port \
+    DIR/admin.sock, where DIR is its data directory";
 
 /// Advice for users who lack the CA file that TLS needs.
 const CA_FILE: &str = "the CA file that `rondo cluster ca` prints: set RONDO_CACERT to its path";
@@ -202,8 +201,9 @@ fn request(
         request = request.header(header::CONTENT_TYPE, "application/json");
     }
     let body = Full::from(json.map(Value::to_string).unwrap_or_default());
-    request.body(body).map_err(|error| Failure::new(Exit::BadInput, format!("cannot build the HTTP request for \
-         {path:?}: {error}")))
+    request
+        .body(body)
+        .map_err(|error| Failure::new(Exit::BadInput, format!("cannot build the HTTP request for {path:?}: {error}")))
 }
 
 /// Connects, sends one request, and waits at most `within` for the response. An outer error means that nothing was

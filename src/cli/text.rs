@@ -87,11 +87,9 @@ pub(crate) fn context_text(context: &Context) -> String {
 
 /// Parses a causal context from the text that `context_text` produces.
 pub(crate) fn parse_context(text: &str) -> Result<Context, String> {
-    URL_SAFE_NO_PAD
-        .decode(text.trim())
-        .map(Context::from_bytes)
-        .map_err(|_| "the text is not a context from rondo: pass the context that a get or put \
-            returned, unchanged".to_owned())
+    URL_SAFE_NO_PAD.decode(text.trim()).map(Context::from_bytes).map_err(|_| {
+        "the text is not a context from rondo: pass the context that a get or put returned, unchanged".to_owned()
+    })
 }
 
 /// Adds `bytes` to a JSON object: as text in the field `NAME` if they are UTF-8, and otherwise as base64 in the field

@@ -156,8 +156,11 @@ impl Keys {
         for (key, number, bounds) in set.chain(numbers) {
             let (min, max) = bounds.into_inner();
             if !(min..=max).contains(number) {
-                problems.add(key, format!("{key} is {number}, which is \
-                    out of range"), format!("choose {min} to {max}"));
+                problems.add(
+                    key,
+                    format!("{key} is {number}, which is out of range"),
+                    format!("choose {min} to {max}"),
+                );
                 *number = (*number).clamp(min, max);
             }
         }

@@ -87,8 +87,8 @@ fn resolve_one(keys: &KeyspaceKeys, place: &str, problems: &mut Problems) -> Key
     keyspace.read = level("read", &keys.read).unwrap_or(Level::Quorum);
     keyspace.write = level("write", &keys.write).unwrap_or(Level::Quorum);
     let mut time = |what: &str, said: &Option<String>| {
-        let wrong = |remedy| (format!("{what} is {:?}, which is not \
-            a valid TTL", said.as_deref().unwrap_or_default()), remedy);
+        let wrong =
+            |remedy| (format!("{what} is {:?}, which is not a valid TTL", said.as_deref().unwrap_or_default()), remedy);
         let found = said.as_deref().map(parse_lifetime).transpose().map_err(wrong);
         problems.take(&format!("{place}.{what}"), found).flatten().flatten()
     };

@@ -366,8 +366,10 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
-        let what = format!("memory-mib is {allowed}, but with these settings the node may use {bound} \
-            (for {} shards)", node.shards);
+        let what = format!(
+            "memory-mib is {allowed}, but with these settings the node may use {bound} (for {} shards)",
+            node.shards
+        );
         problems.add(
             "memory-mib",
             what,

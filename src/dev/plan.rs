@@ -92,9 +92,12 @@ impl Plan {
                 arguments.base_port
             )));
         }
-        let program = std::env::current_exe()
-            .map_err(|error| Failure::new(Exit::Failed, format!("cannot find the path of the rondo executable to \
-                start the nodes: {error}")))?;
+        let program = std::env::current_exe().map_err(|error| {
+            Failure::new(
+                Exit::Failed,
+                format!("cannot find the path of the rondo executable to start the nodes: {error}"),
+            )
+        })?;
         let directory = std::path::absolute(&arguments.data).unwrap_or_else(|_| arguments.data.clone());
         let node = |number: &u16| {
             let (name, index) = (format!("n{number}"), number - 1);

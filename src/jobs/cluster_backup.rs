@@ -65,8 +65,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
         }
         parts.extend(make(lifecycle, plan, due, job));
         if job.is_cancelled() {
-            let message = "the cluster backup was cancelled; the backups of the members that had \
-                finished are kept".to_owned();
+            let message =
+                "the cluster backup was cancelled; the backups of the members that had finished are kept".to_owned();
             return Ended { state: JobState::Cancelled, message, result: Value::Null };
         }
     }

@@ -201,7 +201,7 @@ impl Coverage {
                 let share = 100.0 * *vnodes as f64 / *of as f64;
                 format!(
                     "keys of keyspace {keyspace} may be missing: the backups do not fully cover {vnodes} of {of} \
-                        virtual nodes ({share:.1} %)"
+                     virtual nodes ({share:.1} %)"
                 )
             })
             .collect();

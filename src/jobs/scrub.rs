@@ -86,18 +86,23 @@ fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
     let result = json!(found);
     let first = found.damage.first().map(|damage| format!("{}: {}", damage.place, damage.what));
     for damage in &found.damage {
-        tracing::error!(place = damage.place, what = damage.what, "a scrub has found corrupt or unreadable data \
-            on this node");
+        tracing::error!(
+            place = damage.place,
+            what = damage.what,
+            "a scrub has found corrupt or unreadable data on this node"
+        );
     }
     let (state, message) = match (job.is_cancelled(), found.cut_short, first) {
-        (true, _, _) => (JobState::Cancelled, "the scrub was cancelled; its result covers only the data \
-            checked so far".to_owned()),
+        (true, _, _) => {
+            (JobState::Cancelled, "the scrub was cancelled; its result covers only the data checked so far".to_owned())
+        }
         (false, Some(why), _) => (JobState::Failed, why),
         (false, None, _) if ended < plan.shards => {
             (JobState::Failed, "the scrub is incomplete: a shard stopped while it was being checked".to_owned())
         }
-        (false, None, Some(first)) => (JobState::Damaged, format!("the scrub found {} damaged places; the \
-            first is {first}", found.damaged)),
+        (false, None, Some(first)) => {
+            (JobState::Damaged, format!("the scrub found {} damaged places; the first is {first}", found.damaged))
+        }
         (false, None, None) => (JobState::Done, String::new()),
     };
     Ended { state, message, result }

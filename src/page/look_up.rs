@@ -33,8 +33,10 @@ pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<V
     let key = ObjectKey::new(keyspace, key);
     let key = key.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "a key must have 1 to 4096 bytes"))?;
     let holdings = node.key_inspection(key.clone()).ok_or_else(silent)?.map_err(|why| {
-        refusal(StatusCode::SERVICE_UNAVAILABLE, format!("cannot look up the key, and no replica was \
-            queried: {}", refusal_word(why)))
+        refusal(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("cannot look up the key, and no replica was queried: {}", refusal_word(why)),
+        )
     })?;
     Ok(Json(answer_json(&view, node.lineages().len(), &key, &holdings)))
 }

@@ -29,8 +29,9 @@ impl Query {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             // In a query `+` is a space.
             let value = percent_decode(&value.replace('+', " "));
-            let value = value.ok_or_else(|| bad("invalid query string: a percent sign must be followed by two \
-                hexadecimal digits"))?;
+            let value = value.ok_or_else(|| {
+                bad("invalid query string: a percent sign must be followed by two hexadecimal digits")
+            })?;
             match name {
                 "keyspace" => query.keyspace = value,
                 "key" if names.contains(&name) => query.key = value,

@@ -173,8 +173,10 @@ impl Keyspace {
         let cursor = cursor.map(str::parse::<FeedCursor>).transpose();
         let cursor = cursor.map_err(|why| invalid_argument(prefix.py(), why.to_string()))?;
         if part.1 <= part.0 {
-            return Err(invalid_argument(prefix.py(), "`part` must be (index, count), counted from 0: index must be \
-                less than count".to_owned()));
+            return Err(invalid_argument(
+                prefix.py(),
+                "`part` must be (index, count), counted from 0: index must be less than count".to_owned(),
+            ));
         }
         let wanted = FeedWanted::new().prefix(bytes_of(prefix)?).cursor(cursor).from_now(from_now).part(part.0, part.1);
         self.read_call(async move |client, options| {

@@ -53,8 +53,12 @@ pub fn judge(
         let remedy = "restart the node that is in the wrong cluster with an empty directory and `join` in its settings";
         (RejectReason::OtherCluster, format!("{me} belongs to cluster {own}, and {name} belongs to {other}: {remedy}"))
     } else if hello.target.node != view.me {
-        (RejectReason::WrongTarget, format!("the connection reached node {me}, but was meant for another member: check \
-            the addresses of the nodes"))
+        (
+            RejectReason::WrongTarget,
+            format!(
+                "the connection reached node {me}, but was meant for another member: check the addresses of the nodes"
+            ),
+        )
     } else if view.ring.node(caller).is_none() || caller == view.me {
         let remedy = "start it with an empty directory and `join` in its settings";
         (RejectReason::UnknownNode, format!("{name:?} is not a member of the cluster of {me}: {remedy}"))

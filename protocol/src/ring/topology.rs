@@ -45,8 +45,10 @@ pub enum RingError {
     #[error("{name:?} is not a valid node or rack name: use 1 to {NODE_NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -")]
     BadName { name: String },
     /// The list of vnode owners has the wrong length or refers to unknown nodes, or the nodes are not sorted by name.
-    #[error("invalid ring ({owners} owners for {vnodes} virtual nodes): each virtual node must be owned by one known \
-        node, and the nodes must be sorted by name")]
+    #[error(
+        "invalid ring ({owners} owners for {vnodes} virtual nodes): each virtual node must be owned by one known node, \
+         and the nodes must be sorted by name"
+    )]
     OwnersUnfit {
         owners: usize,
         /// The expected number of owners.

@@ -304,8 +304,13 @@ impl Shard {
         }
         let is_expected = |node| control.gossip.said_by(node).is_none() && now.instant - control.adopted < HEARD_WITHIN;
         if known.is_some_and(|known| is_other(known) && is_expected(known.id())) {
-            return reject(RejectReason::NotYet, format!("a member called {} has only just joined the cluster and may \
-                still be running; try again", member.name));
+            return reject(
+                RejectReason::NotYet,
+                format!(
+                    "a member called {} has only just joined the cluster and may still be running; try again",
+                    member.name
+                ),
+            );
         }
         if known.is_some() || join.former != 0 {
             // Admit an existing member immediately, so that restoring its data need not wait for a majority. It

@@ -484,6 +484,7 @@ impl Shard {
 /// True if `bytes` are a valid encoded object. The store calls this once for each object.
 fn is_object(bytes: &Bytes) -> bool {
     let checked = EncodedObject::check(bytes);
-    checked.inspect_err(|error| tracing::error!(%error, "an object read from disk is corrupt and cannot be \
-        decoded")).is_ok()
+    checked
+        .inspect_err(|error| tracing::error!(%error, "an object read from disk is corrupt and cannot be decoded"))
+        .is_ok()
 }

@@ -32,8 +32,9 @@ impl Node {
                 asked
                     .into_iter()
                     .map(|asked| {
-                        asked.join().unwrap_or_else(|_| Err("internal error: the request for a member's TLS key \
-                            panicked".into()))
+                        asked.join().unwrap_or_else(|_| {
+                            Err("internal error: the request for a member's TLS key panicked".into())
+                        })
                     })
                     .collect()
             })

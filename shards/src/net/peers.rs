@@ -170,8 +170,8 @@ impl Reactor {
         self.peers.received.lend(&mut received);
         let came = received.len();
         if let Err(error) = self.drive(|driver, now, out| driver.on_message(now, (link, from), &mut received, out)) {
-            tracing::warn!(node = %from.node, shard = from.shard.0, %error, "a peer sent a malformed message; \
-                closing the connection");
+            tracing::warn!(node = %from.node, shard = from.shard.0, %error, "a peer sent a malformed message; closing \
+                the connection");
             self.close_link(link);
             return Next::End;
         }

@@ -79,8 +79,11 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
 /// cannot reuse IDs that it has assigned and then forgotten.
 pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartError> {
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
-    tracing::info!(incarnation, "the data directory is new or incomplete: the node takes a new incarnation number, \
-        so that it never reuses the version ID of an earlier write");
+    tracing::info!(
+        incarnation,
+        "the data directory is new or incomplete: the node takes a new incarnation number, so that it never reuses the \
+         version ID of an earlier write"
+    );
     Ok(())
 }
 

@@ -214,6 +214,8 @@ async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
         drop(answer.send(found));
     };
     thread::Builder::new().name("look-up".to_owned()).spawn(ask)?;
-    answered.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("internal error: the DNS lookup ended \
-        without a result")))
+    answered
+        .recv_async()
+        .await
+        .unwrap_or_else(|_| Err(io::Error::other("internal error: the DNS lookup ended without a result")))
 }

@@ -84,8 +84,10 @@ async fn ask<T: Send + 'static>(
     // Ignore a failed send: the task has stopped waiting and does not need the result.
     let job = Box::new(move || drop(done.send(call())));
     jobs.send_async(job).await.map_err(|_| io::Error::other("the disk I/O thread has exited"))?;
-    outcome.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("internal error: the disk operation ended \
-        without a result")))
+    outcome
+        .recv_async()
+        .await
+        .unwrap_or_else(|_| Err(io::Error::other("internal error: the disk operation ended without a result")))
 }
 
 /// Opens a file with `O_DIRECT` if the file system allows it. The write-ahead log gains nothing from the page cache,

@@ -80,8 +80,9 @@ impl BulkChange {
             BulkChange::Ingest(table) => store.ingest(&table),
             BulkChange::Import { chunks, accept } => store.import(chunks, accept),
             BulkChange::Drop { upto, .. } if upto < durable => Box::new(|| {
-                Err(SortedStoreError::Failed("cannot delete a key range: newer writes have been flushed to disk and \
-                    might be lost".to_owned()))
+                Err(SortedStoreError::Failed(
+                    "cannot delete a key range: newer writes have been flushed to disk and might be lost".to_owned(),
+                ))
             }),
             BulkChange::Drop { ranges, .. } => store.drop_ranges(&ranges),
         }

@@ -304,8 +304,10 @@ impl StoreWorker {
             // Keep the worker alive if the job panics. The sender of the job notices the failure when its reply channel
             // closes.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
-                tracing::error!(panic = panic_text(&*panic), "internal error: a task of the storage engine panicked; \
-                    the engine keeps running");
+                tracing::error!(
+                    panic = panic_text(&*panic),
+                    "internal error: a task of the storage engine panicked; the engine keeps running"
+                );
             }
             // Report any data losses after each job. This serves as a periodic report, because the shard sends a job
             // every few seconds.

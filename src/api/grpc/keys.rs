@@ -74,8 +74,8 @@ async fn batch(rest: &Rest, head: &Parts, message: &Bytes) -> Result<Response, P
     let client = execution.client.clone();
     let operations = framing::decode::<BatchRequest>(message)?.operations.into_iter().enumerate();
     let steps = operations.map(|(index, operation)| {
-        let missing = || Problem::bad_request(format!("operations[{index}] has no operation: set one field of its \
-            `op`"));
+        let missing =
+            || Problem::bad_request(format!("operations[{index}] has no operation: set one field of its `op`"));
         Step::of(operation.op.ok_or_else(missing)?, &client)
     });
     let steps = steps.collect::<Result<Vec<Step>, Problem>>()?;

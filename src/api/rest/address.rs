@@ -65,8 +65,8 @@ impl Parameters {
                 "timeout_ms" => {
                     let bounds = 1..=REQUEST_TIMEOUT_MAX.as_millis() as u64;
                     let millis = value.parse().ok().filter(|millis| bounds.contains(millis));
-                    parameters.timeout = Duration::from_millis(millis.ok_or_else(|| wrong("choose 1 to 60000 \
-                        milliseconds"))?);
+                    parameters.timeout =
+                        Duration::from_millis(millis.ok_or_else(|| wrong("choose 1 to 60000 milliseconds"))?);
                 }
                 "wait_ms" => {
                     let wait = value.parse().ok().map(Duration::from_millis).filter(|wait| *wait <= REST_WAIT_MAX);

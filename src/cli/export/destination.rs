@@ -154,8 +154,10 @@ fn write_to_redis(
     let (now, mut commands, mut rejected) = (now_millis(), redis::pipe(), Vec::new());
     for Record { key, values } in records {
         let [value] = &values[..] else {
-            rejected.push((key.clone(), format!("the key has {} siblings, but Redis stores one value per key; merge \
-                 them first", values.len())));
+            rejected.push((
+                key.clone(),
+                format!("the key has {} siblings, but Redis stores one value per key; merge them first", values.len()),
+            ));
             continue;
         };
         let (key, ttl) = (&key[..], value.expires_at.map(|at| at.saturating_sub(now).max(1)));

@@ -133,8 +133,10 @@ impl Input {
                 Ok(vec!["the input is empty".to_owned()])
             }
             Format::Csv => table::read(&self.head, self.text, flags, sink),
-            _ if is_for_tables => Err(bad_input("--delimiter, --no-header and --no-quotes apply only to tables, but \
-                 the input looks like JSON; if it is a table, add --format csv")),
+            _ if is_for_tables => Err(bad_input(
+                "--delimiter, --no-header and --no-quotes apply only to tables, but the input looks like JSON; if it \
+                 is a table, add --format csv",
+            )),
             Format::Jsonl => json::read_lines(self.text, flags, sink).map(|()| Vec::new()),
             Format::Json => json::read_array(self.text, flags, sink).map(|()| Vec::new()),
         }

@@ -67,8 +67,9 @@ fn record_of(row: &[u8], flags: &FileFlags) -> Result<Record, Reject> {
     let record = match &flags.key {
         _ if !text.starts_with('{') => Err("expected a JSON object".to_owned()),
         Some(key) => select(text, key, flags.value.as_deref()),
-        None => Record::parse(text).map_err(|reason| format!("{reason}; if the JSON is not from `rondo export`, \
-             specify the key field with --key")),
+        None => Record::parse(text).map_err(|reason| {
+            format!("{reason}; if the JSON is not from `rondo export`, specify the key field with --key")
+        }),
     };
     record.map_err(|reason| {
         match name_odd_character(text).filter(|_| serde_json::from_str::<&RawValue>(text).is_err()) {
@@ -87,9 +88,9 @@ fn select(object: &str, key: &str, value: Option<&str>) -> Result<Record, String
         json.ok_or_else(|| format!("the object has no field {name:?}; its fields are {}", names_of(&fields)))
     };
     let is_key = |json: &&str| *json != "\"\"" && json.starts_with(|first| matches!(first, '"' | '-' | '0'..='9'));
-    let key =
-        Some(field(key)?).filter(is_key).ok_or_else(|| format!("the key field {key:?} must be a non-empty string or a \
-             number"))?;
+    let key = Some(field(key)?)
+        .filter(is_key)
+        .ok_or_else(|| format!("the key field {key:?} must be a non-empty string or a number"))?;
     Ok(Record::new(bytes_of(key)?, bytes_of(value.map_or(Ok(object), field)?)?))
 }
 

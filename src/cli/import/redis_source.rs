@@ -49,10 +49,14 @@ fn survey(server: &mut RedisServer) -> (Vec<String>, bool) {
     let databases = info.lines().filter_map(|line| Some(line.split_once(":keys=")?.0)).filter(|name| *name != own);
     let databases = databases.collect::<Vec<_>>().join(", ");
     let notes = [
-        (!databases.is_empty()).then(|| format!("the Redis server also has keys in {databases}; to import one of these \
-             databases, put its number in the URL")),
-        info.contains("cluster_enabled:1").then(|| "the source is one node of a Redis cluster; import from each \
-             primary to get all keys".to_owned()),
+        (!databases.is_empty()).then(|| {
+            format!(
+                "the Redis server also has keys in {databases}; to import one of these databases, put its number in \
+                 the URL"
+            )
+        }),
+        info.contains("cluster_enabled:1")
+            .then(|| "the source is one node of a Redis cluster; import from each primary to get all keys".to_owned()),
     ];
     let known = server.query::<(Vec<Value>,)>(pipe().cmd("COMMAND").arg("INFO").arg("HPTTL"));
     let has_field_ttls = known.is_ok_and(|(commands,)| matches!(commands.first(), Some(Value::Array(_))));

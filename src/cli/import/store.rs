@@ -53,14 +53,18 @@ impl Store {
             return Some(BadInput::Value { bytes }.to_string());
         }
         if 1 < values.len() && *policy != ConflictPolicy::Siblings {
-            return Some(format!("the record has {} siblings, but keyspace {name} keeps one value per \
-                 key", values.len()));
+            return Some(format!(
+                "the record has {} siblings, but keyspace {name} keeps one value per key",
+                values.len()
+            ));
         }
         let longest = values.iter().filter_map(|value| self.ttl_of(value, now)).max();
         (ttl_max.is_some() && *ttl_max < longest).then(|| {
             let limit = ttl_word(*ttl_max);
-            format!("the record's TTL is missing or too long: keyspace {name} keeps values for at most {limit}; --ttl \
-                 sets the TTL of values without one")
+            format!(
+                "the record's TTL is missing or too long: keyspace {name} keeps values for at most {limit}; --ttl sets \
+                 the TTL of values without one"
+            )
         })
     }
 

@@ -66,8 +66,9 @@ pub(super) fn read(head: &[u8], text: Text, flags: &FileFlags, sink: &mut Sink) 
         padded_keys += u64::from(record.as_ref().is_ok_and(|record| record.key.trim_ascii() != record.key));
         sink.push(Origin::Line(line), record.map_err(|reason| Reject::new(reason, row)))?;
     }
-    notes.extend(layout.is_padded.then(|| "spaces around cells were removed, because the header has such spaces \
-         too".to_owned()));
+    notes.extend(
+        layout.is_padded.then(|| "spaces around cells were removed, because the header has such spaces too".to_owned()),
+    );
     notes
         .extend((0 < padded_keys).then(|| format!("{padded_keys} keys begin or end with white space, which was kept")));
     Ok(notes)

@@ -121,7 +121,9 @@ fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Lo
     if losses.is_empty() && lost.is_empty() {
         return Ok(Exit::Done);
     }
-    eprint_line("rondo: keys that could not be restored are reported as unreadable; `rondo damage list --data DIR` \
-         shows their ranges");
+    eprint_line(
+        "rondo: keys that could not be restored are reported as unreadable; `rondo damage list --data DIR` shows their \
+         ranges",
+    );
     Ok(Exit::Damaged)
 }

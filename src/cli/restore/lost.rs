@@ -26,8 +26,9 @@ pub(super) fn print_losses(losses: &Losses) {
     }
     let left_out = wounds.len().saturating_sub(RESTORE_TROUBLES_NAMED);
     if left_out > 0 {
-        eprint_line(format!("rondo: not restored: records in {left_out} more token ranges; `rondo backup verify` lists \
-             them all"));
+        eprint_line(format!(
+            "rondo: not restored: records in {left_out} more token ranges; `rondo backup verify` lists them all"
+        ));
     }
     eprint_line(format!("rondo: the backup is damaged: {records} records of it are not restored"));
     if *withheld > 0 {

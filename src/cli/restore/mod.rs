@@ -129,8 +129,9 @@ fn restore_cluster(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
     destination.restore_keyspaces(&settings)?;
     let exit = put::restore(destination.connect(&arguments.target)?, chains, &Selection::All, arguments)?;
     if exit == Exit::Unknown {
-        eprint_line("rondo: the users were not restored; they are restored when a repeated restore ends with no \
-            key refused");
+        eprint_line(
+            "rondo: the users were not restored; they are restored when a repeated restore ends with no key refused",
+        );
     } else {
         destination.restore_access(&settings)?;
     }
@@ -190,8 +191,11 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
     if chains.is_empty() {
         return Err(errors.swap_remove(0).into());
     }
-    errors.iter().for_each(|error| eprint_line(format!("rondo: skipped one node's backup, which is unusable; other \
-        replicas may have its keys: {error}")));
+    errors.iter().for_each(|error| {
+        eprint_line(format!(
+            "rondo: skipped one node's backup, which is unusable; other replicas may have its keys: {error}"
+        ))
+    });
     Ok(chains)
 }
 

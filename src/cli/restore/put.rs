@@ -50,8 +50,8 @@ pub(super) fn restore(
     let worker = Worker { client, keyspaces, groups, existing, timeout: target.timeout };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..RESTORE_GROUPS_AT_ONCE).map(|_| scope.spawn(|| worker.work())).collect();
-        let panicked = |_| Err(Failure::new(Exit::Failed, "internal error: a restore thread panicked; the restore \
-            is incomplete"));
+        let panicked =
+            |_| Err(Failure::new(Exit::Failed, "internal error: a restore thread panicked; the restore is incomplete"));
         workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(panicked))
     })?;
     bar.finish_and_clear();

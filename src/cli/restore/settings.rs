@@ -146,8 +146,10 @@ impl Destination {
         has_old_ca |=
             send(Access { allows_anonymous: *allows_anonymous, ..authorities }, true)?["has_other_authorities"] == true;
         if !settings.is_complete {
-            eprint_line("rondo: no users or CA were restored: backups made by version 0.1.0 do not include them; \
-                create users with `rondo user create`");
+            eprint_line(
+                "rondo: no users or CA were restored: backups made by version 0.1.0 do not include them; create users \
+                 with `rondo user create`",
+            );
         } else if !users.is_empty() {
             let authority = if has_old_ca { ", and the former CA is valid again" } else { "" };
             eprint_line(format!("rondo: {added} users restored, {} already existed{authority}", users.len() - added));

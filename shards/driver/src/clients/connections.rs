@@ -124,9 +124,10 @@ impl Connections {
     pub(super) fn open_binary(&mut self, greeting: &ClientGreeting, hello: &ServerHello, now: Instant) -> Ticket {
         let ClientGreeting { request_id, version, principal, .. } = *greeting;
         if !self.admit() {
-            let message =
-                format!("shard {} has reached its limit of {} connections: close some, or try another \
-                    node", self.shard.0, self.connections_max);
+            let message = format!(
+                "shard {} has reached its limit of {} connections: close some, or try another node",
+                self.shard.0, self.connections_max
+            );
             let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: true, message };
             return self.refuse(now, |out| error.encode(request_id, out));
         }

@@ -165,8 +165,8 @@ impl CataloguedStore {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
         if !is_known && let Err(error) = self.before_change(ranges) {
-            tracing::warn!(%error, "cannot mark the key catalogue (the index of key names) as out of date after a \
-                data loss");
+            tracing::warn!(%error, "cannot mark the key catalogue (the index of key names) as out of date after a data \
+                loss");
         }
     }
 

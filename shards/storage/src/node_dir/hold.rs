@@ -42,8 +42,9 @@ impl Hold {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(in_use(path, None)),
             // Continue without the directory lock, because some file systems can lock only regular files.
-            Err(TryLockError::Error(error)) => tracing::debug!(%error, "cannot lock the data directory itself; \
-                relying on its LOCK file alone"),
+            Err(TryLockError::Error(error)) => {
+                tracing::debug!(%error, "cannot lock the data directory itself; relying on its LOCK file alone")
+            }
         }
         if !path.join(LOCK).exists()
             && let Some(process) = user_of(path)
@@ -71,8 +72,8 @@ impl Hold {
         }
         match lock_file(&self.path) {
             Ok(file) => {
-                tracing::warn!(data = %self.path.display(), "the data directory's LOCK file was removed while the \
-                    node was running; recreated it");
+                tracing::warn!(data = %self.path.display(), "the data directory's LOCK file was removed while the node \
+                    was running; recreated it");
                 *lock = Some(file);
                 HoldState::Kept
             }

@@ -70,8 +70,9 @@ pub(super) async fn open<D: Disk>(
     }
     if is_rebuilt {
         let upto = directory.manifest.upto;
-        report.repaired.push(format!("no intact manifest was found; it was rebuilt from the data files, which hold \
-            writes up to {upto}"));
+        report.repaired.push(format!(
+            "no intact manifest was found; it was rebuilt from the data files, which hold writes up to {upto}"
+        ));
     }
     read_wounds(disk, &mut directory, options, report).await?;
     take_losses(disk, sorted, &mut directory, options, report).await?;

@@ -217,8 +217,8 @@ impl<D: RunDisk> Merged<D> {
 
     /// Returns an error if the merge has skipped keys because they were unreadable.
     pub(crate) fn none_missing(&self) -> io::Result<()> {
-        let missing = |gap: &Wound| Err(io::Error::other(format!("some keys cannot be read from the data files: \
-            {}", gap.what)));
+        let missing =
+            |gap: &Wound| Err(io::Error::other(format!("some keys cannot be read from the data files: {}", gap.what)));
         self.gaps.first().map_or(Ok(()), missing)
     }
 

@@ -78,8 +78,9 @@ fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
         timeout = loop {
             let (began, written) = (Instant::now(), state.merged_bytes.load(Ordering::Relaxed));
             let step = catch_unwind(AssertUnwindSafe(|| state.compact_step()));
-            match step.unwrap_or_else(|panic| Err(io::Error::other(format!("internal error: compaction panicked: \
-                {}", panic_text(&*panic))))) {
+            match step.unwrap_or_else(|panic| {
+                Err(io::Error::other(format!("internal error: compaction panicked: {}", panic_text(&*panic))))
+            }) {
                 Ok(Compacted::Piece) => {
                     state.signal.note_speed(state.merged_bytes.load(Ordering::Relaxed) - written, began.elapsed());
                 }

@@ -143,8 +143,9 @@ impl<D: RunDisk> StoreState<D> {
                 return Ok(());
             }
         }
-        Err(io::Error::other("cannot rewrite the key range after too many retries: compaction kept replacing its data \
-            files"))
+        Err(io::Error::other(
+            "cannot rewrite the key range after too many retries: compaction kept replacing its data files",
+        ))
     }
 }
 

@@ -106,8 +106,9 @@ impl Flush {
                 return self.query().map_or_else(done, |query| self.ask(&query, layout));
             }
             Some((error, _)) => {
-                return TaskProgress::Failed(error.unwrap_or_else(|| "ERR the keys to delete could not be listed; some \
-                    may remain".to_owned()));
+                return TaskProgress::Failed(
+                    error.unwrap_or_else(|| "ERR the keys to delete could not be listed; some may remain".to_owned()),
+                );
             }
         }
         if self.cursor.is_end() {

@@ -136,10 +136,9 @@ pub(super) fn lifetimes_of(keyspace: &Keyspace) -> Lifetimes {
 /// The error for a `SELECT` of this keyspace; `None` if it can be selected.
 fn refuse_keyspace(name: &str, keyspace: Option<&Keyspace>) -> Option<String> {
     match keyspace {
-        Some(keyspace) if keyspace.policy == ConflictPolicy::Siblings => {
-            Some(format!("ERR cannot use keyspace {name}: it keeps concurrent versions of a value, which Redis \
-                clients cannot merge"))
-        }
+        Some(keyspace) if keyspace.policy == ConflictPolicy::Siblings => Some(format!(
+            "ERR cannot use keyspace {name}: it keeps concurrent versions of a value, which Redis clients cannot merge"
+        )),
         Some(_) => None,
         None if database_of(name).is_some() => None,
         None => Some(format!("ERR there is no keyspace {}", name.escape_default())),

@@ -50,8 +50,9 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         | DataReply::Edited { .. }
         | DataReply::Watched { .. }
         | DataReply::Keys { .. } => return None,
-        DataReply::PeerTooOld { name } => return Some(format!("ERR node {name} runs a version of rondo that cannot \
-            list keys yet: upgrade it")),
+        DataReply::PeerTooOld { name } => {
+            return Some(format!("ERR node {name} runs a version of rondo that cannot list keys yet: upgrade it"));
+        }
     };
     let text = match refusal {
         Refusal::Busy | Refusal::EpochTooOld | Refusal::DeadlinePassed => {
