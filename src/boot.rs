@@ -109,7 +109,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         .map_err(failed("cannot compare this node's cluster key with those of the other nodes"))?;
     crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))
         .map_err(failed("cannot schedule backups"))?;
-    supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot monitor the shards"))?;
+    supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot start the watchdog thread"))?;
     if !settings.scrub.interval.is_zero() {
         jobs::start_scrub_schedule(jobs, settings.node.data.clone(), settings.scrub)
             .map_err(failed("cannot schedule scrubs"))?;
@@ -253,7 +253,8 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
 /// Asks the kernel for a SIGTERM when the parent process exits for any reason.
 fn stop_with_parent(parent: u32) -> Result<(), Failure> {
     use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
-    set_parent_process_death_signal(Some(Signal::TERM)).map_err(failed("cannot monitor the parent process"))?;
+    set_parent_process_death_signal(Some(Signal::TERM))
+        .map_err(failed("cannot arrange for the node to stop when its parent process exits"))?;
     // Check that the parent is still alive. If it exited before the call above, the kernel sends no signal.
     if getppid().map(Pid::as_raw_nonzero).map(|pid| pid.get() as u32) == Some(parent) {
         return Ok(());

@@ -126,9 +126,7 @@ pub enum ChangeError {
     GivenUp { name: String },
     /// A request to replace a member's data directory is stale. The directory was replaced again in the meantime, and
     /// this request would undo that.
-    #[error(
-        "the request to replace the data directory of {name} is out of date: the directory has been replaced again"
-    )]
+    #[error("the request to replace the data directory of {name} was superseded by a later replacement")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,

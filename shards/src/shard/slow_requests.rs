@@ -21,6 +21,6 @@ pub(crate) fn log(shard: ShardIndex, requests: SlowRequests) {
         );
     }
     if 0 < others {
-        tracing::warn!(shard, others, "more slow requests were not logged individually");
+        tracing::warn!(shard, others, "other requests were slow too, but too many to log each");
     }
 }

@@ -54,8 +54,9 @@ pub(super) fn plan(
         () if keepers.len() / 2 < keepers_left && order.write_off => Voters::Keepers,
         () if keepers.len() / 2 < keepers_left => {
             return Err(conflict(format!(
-                "{keepers_left} of {} voting nodes (keepers) are left, which is still a majority: use `rondo cluster \
-                 replace` or `leave` for dead members. If keys have lost most of their copies, pass --write-off",
+                "no recovery is needed: {keepers_left} of {} voting nodes (keepers) are left, which is still a \
+                 majority: use `rondo cluster replace` or `leave` for dead members. If some keys have lost most of \
+                 their copies, pass --write-off to continue with the copies that are left",
                 keepers.len()
             )));
         }
