@@ -59,7 +59,7 @@ fn an_export_is_imported_unchanged_with_siblings_bytes_and_expiry_times() {
         json!([{ "value": "a", "expires_at": 1 }, { "value": "b" }, { "value": "c", "expires_at": 2 }])
     );
     assert!(copied == hours_left("from"));
-    shell.expect("rondo export from --prefix car | rondo import -", 2, "line 1: it has 3 siblings");
+    shell.expect("rondo export from --prefix car | rondo import -", 2, "line 1: the record has 3 siblings");
     shell.expect("rondo export from --prefix large --dry-run", 0, "12 keys");
     shell.expect("rondo export nowhere", 3, "there are: carts, default, from, to");
 }

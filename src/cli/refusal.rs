@@ -68,7 +68,7 @@ mod tests {
         let forbidden = told(Refusal::UnknownKeyspace, 3, "default", 1);
         assert!(forbidden.contains("no permission") && forbidden.contains("rondo user set"), "{forbidden}");
         let many = told(Refusal::BadQuorum, 5, "default", 5);
-        assert!(many.starts_with("5 replicas") && many.contains("N = 3); use 1 to 3"), "{many}");
+        assert!(many.contains("5 replicas are too many") && many.contains("N = 3); use 1 to 3"), "{many}");
         let few = told(Refusal::BadQuorum, 2, "default", 3);
         assert!(few.contains("there are 2 nodes; use 1 to 2"), "{few}");
         assert!(told(Refusal::BadQuorum, 3, "registers", 2).contains("uses a majority quorum"));

@@ -196,8 +196,12 @@ mod tests {
     #[test]
     fn bad_rows_are_named_by_their_first_line() {
         let items = read("[{\"id\":1},\n{\n\"id\":null},\n{\"ID\":2},\n[]]", "--key id").expect("it is JSON");
-        let expected =
-            ["1={", "2: \"id\" must be", "4: the object has no field \"id\"; its fields are [\"ID\"]", "5: expected"];
+        let expected = [
+            "1={",
+            "2: the key field \"id\" must be",
+            "4: the object has no field \"id\"; its fields are [\"ID\"]",
+            "5: expected",
+        ];
         assert!(
             items.len() == 4 && items.iter().zip(expected).all(|(item, start)| item.starts_with(start)),
             "{items:?}"
