@@ -502,9 +502,17 @@ pub fn json_of(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
+/// Sends a signal. After SIGSTOP it waits for all threads to stop: each goes on answering until the signal reaches it.
 pub fn send(pid: u32, signal: Signal) {
-    let pid = Pid::from_raw(pid.cast_signed()).expect("a process id is not zero");
-    kill_process(pid, signal).expect("the process is ours and runs");
+    let process = Pid::from_raw(pid.cast_signed()).expect("a process id is not zero");
+    kill_process(process, signal).expect("the process is ours and runs");
+    assert!(signal != Signal::STOP || eventually(|| is_stopped(pid)), "process {pid} does not stop");
+}
+
+fn is_stopped(pid: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process exists");
+    let mut statuses = threads.flatten().flat_map(|thread| std::fs::read_to_string(thread.path().join("status")));
+    statuses.all(|status| status.contains("State:\tT"))
 }
 
 /// Waits for a child process to exit. Returns `None` on timeout.

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import time
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -48,15 +49,27 @@ class Cluster:
         assert not check or done.returncode == 0, done
         return done
 
-    def signal(self, node, number):
+    def pid(self, node):
         printed = (self.directory / "printed").read_text()
-        os.kill(int(re.search(rf"^n{node} +(\d+) ", printed, re.MULTILINE)[1]), number)
+        return int(re.search(rf"^n{node} +(\d+) ", printed, re.MULTILINE)[1])
+
+    def signal(self, node, number):
+        os.kill(self.pid(node), number)
+
+    def is_stopped(self, node):
+        try:
+            states = [status.read_text() for status in Path(f"/proc/{self.pid(node)}/task").glob("*/status")]
+        except (FileNotFoundError, ProcessLookupError):
+            return False
+        return all("State:\tT" in state for state in states)
 
     @contextmanager
     def frozen(self, *nodes):
         for node in nodes:
             self.signal(node, signal.SIGSTOP)
         try:
+            # A thread goes on answering until the kernel has delivered the signal to it.
+            eventually(lambda: all(map(self.is_stopped, nodes)))
             yield
         finally:
             for node in nodes:
