@@ -5,7 +5,7 @@
 use std::panic::{catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -59,12 +59,15 @@ enum Command {
     },
     /// Plant each known bug and see whether a checker finds it.
     Planted {
-        /// Only the bug of this name.
+        /// Plant only the bug of this name, and print its whole violation.
         #[arg(long)]
         only: Option<String>,
         /// Seeds to try before a bug counts as escaped.
         #[arg(long, default_value_t = SEEDS_MAX)]
         seeds: u64,
+        /// The number of threads that hunt bugs in parallel.
+        #[arg(long, default_value_t = 2)]
+        jobs: usize,
     },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
@@ -95,7 +98,7 @@ fn main() -> ExitCode {
             eprintln!("this build has no planted bugs: cargo simulate planted");
             ExitCode::from(2)
         }
-        Command::Planted { only, seeds } => planted(only.as_deref(), seeds),
+        Command::Planted { only, seeds, jobs } => planted(only.as_deref(), seeds, jobs.max(1)),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, trace } => scenarios(&files, trace),
     }
@@ -188,7 +191,7 @@ fn print_failure(report: &Report, tail: Option<usize>) {
     }
 }
 
-fn planted(only: Option<&str>, seeds: u64) -> ExitCode {
+fn planted(only: Option<&str>, seeds: u64, jobs: usize) -> ExitCode {
     let wanted: Vec<Bug> =
         Bug::ALL.into_iter().filter(|bug| only.is_none_or(|name| bug.name().eq_ignore_ascii_case(name))).collect();
     if wanted.is_empty() {
@@ -196,26 +199,32 @@ fn planted(only: Option<&str>, seeds: u64) -> ExitCode {
         println!("no bug of that name; there are {}", names.join(", "));
         return ExitCode::from(2);
     }
-    let mut all_caught = true;
-    for bug in wanted {
-        let hunt = bug.hunt(seeds);
-        all_caught &= matches!(hunt, Hunt::Caught { .. });
-        match hunt {
-            Hunt::Caught { seeds, violation } => {
-                println!(
-                    "{:<22} caught by {:<13} after {seeds:>2} seeds: {}",
-                    bug.name(),
-                    violation.checker,
-                    violation.what
-                );
-            }
-            Hunt::Escaped { seeds } => println!("{:<22} ESCAPED in {seeds} seeds", bug.name()),
-            Hunt::FalseAlarm { seed, violation } => {
-                println!("{:<22} FALSE ALARM without the bug, seed {seed}: {violation}", bug.name());
-            }
+    let (next, all_caught) = (AtomicUsize::new(0), AtomicBool::new(true));
+    // A bug is planted for one thread, so the hunts do not disturb each other.
+    std::thread::scope(|scope| {
+        for _ in 0..jobs {
+            scope.spawn(|| {
+                while let Some(bug) = wanted.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let hunt = bug.hunt(seeds);
+                    all_caught.fetch_and(matches!(hunt, Hunt::Caught { .. }), Ordering::Relaxed);
+                    println!("{:<22} {}", bug.name(), describe(&hunt, only.is_some()));
+                }
+            });
         }
+    });
+    if all_caught.into_inner() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Describes the outcome of a hunt. The violation of a caught bug is cut to its first line unless `in_full` is set.
+fn describe(hunt: &Hunt, in_full: bool) -> String {
+    match hunt {
+        Hunt::Caught { seeds, violation } => {
+            let what = if in_full { &violation.what } else { violation.what.lines().next().unwrap_or_default() };
+            format!("caught by {:<13} after {seeds:>2} seeds: {what}", violation.checker)
+        }
+        Hunt::Escaped { seeds } => format!("ESCAPED in {seeds} seeds"),
+        Hunt::FalseAlarm { seed, violation } => format!("FALSE ALARM without the bug, seed {seed}: {violation}"),
     }
-    if all_caught { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints the gossip table of `docs/benchmarks.md`. Fails if a row exceeds the limits.
