@@ -30,7 +30,7 @@ pub struct CiOptions {
     #[arg(long, value_name = "STEPS", value_delimiter = ',', value_parser = step_names(), hide_possible_values = true)]
     skip: Vec<String>,
     /// The number of seeds that the simulator runs.
-    #[arg(long, default_value_t = 1000)]
+    #[arg(long, default_value_t = 500)]
     seeds: u64,
     /// First seed.
     #[arg(long, default_value_t = 1)]

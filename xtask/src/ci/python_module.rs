@@ -7,6 +7,6 @@ pub fn check() -> Result<(), String> {
     output(cargo().args(["fmt", "--check", manifest]))?;
     // The profile and the directory of the wheel, whose build scripts have run.
     let mut clippy = cargo();
-    clippy.args(["clippy", "--quiet", "--release", "--locked", manifest, "--", "-Dwarnings"]);
+    clippy.args(["clippy", "--quiet", "--locked", manifest, "--", "-Dwarnings"]);
     output(clippy.env("CARGO_TARGET_DIR", target().join("python"))).map(drop)
 }

@@ -49,8 +49,14 @@ pub const STEPS: &[Step] = &[
         "second-tier",
         Action::Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories::"),
     ),
-    // The tests of the catalogue run on each engine of the build.
-    step("rocksdb", Action::Cargo("test -p rondo-storage --features rocksdb --lib catalogue::")),
+    // The tests of the catalogue run on each engine of the build. They are too short to repay an optimised build.
+    step(
+        "rocksdb",
+        Action::Cargo(
+            "test -p rondo-storage --features rocksdb --lib --config=profile.dev.package.rondo-storage.opt-level=0 \
+             --config=profile.dev.package.rondo-protocol.opt-level=0 catalogue::",
+        ),
+    ),
     step("clippy", Action::Cargo("clippy --workspace --all-targets -q -- -D warnings")),
     step("python-clippy", Action::Call(python_module::check)),
     step("doc", Action::Cargo("doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]")),

@@ -26,13 +26,13 @@ pub struct DistOptions {
     only: Vec<Artifact>,
 }
 
-#[derive(ValueEnum, Clone, Copy)]
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq)]
 enum Optimisation {
     /// Two builds with a benchmark in between. Needs llvm-profdata.
     Guided,
     /// One build with the profile `dist`.
     Plain,
-    /// One build with the profile `release`, to test the packaging.
+    /// One build with little optimisation, to test the packaging.
     Quick,
 }
 
@@ -90,7 +90,7 @@ pub fn run(options: &DistOptions) -> Result<(), String> {
             Artifact::Archive => packages::archive(&places)?,
             Artifact::Deb => packages::deb(&places)?,
             Artifact::Image => packages::image(&places)?,
-            Artifact::Wheel => packages::wheel(&places)?,
+            Artifact::Wheel => packages::wheel(&places, options.optimisation)?,
         }
     }
     write_checksums(&places.artifacts)?;

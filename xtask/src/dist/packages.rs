@@ -4,7 +4,7 @@ use std::env::consts::ARCH;
 use std::path::Path;
 use std::process::Command;
 
-use super::{PROGRAMS, Places, VERSION, copy, failed, write};
+use super::{Optimisation, PROGRAMS, Places, VERSION, copy, failed, write};
 use crate::proc::output;
 
 /// `rondo-VERSION-ARCH-linux.tar.gz`, with the programs, the manual and the files for systemd and Kubernetes.
@@ -79,9 +79,10 @@ pub(super) fn image(places: &Places) -> Result<(), String> {
 }
 
 /// `rondo_kv-VERSION-cp310-abi3-PLATFORM.whl`.
-pub(super) fn wheel(places: &Places) -> Result<(), String> {
+pub(super) fn wheel(places: &Places, optimisation: Optimisation) -> Result<(), String> {
     let mut maturin = Command::new("maturin");
-    maturin.args(["build", "--release", "--quiet", "--manifest-path", "client/python/Cargo.toml", "--out"]);
+    let profile = if optimisation == Optimisation::Quick { "--profile=dev" } else { "--profile=release" };
+    maturin.args(["build", profile, "--quiet", "--manifest-path", "client/python/Cargo.toml", "--out"]);
     let built = places.artifacts.with_file_name("python");
     output(maturin.arg(&places.artifacts).env("CARGO_TARGET_DIR", built)).map(drop)
 }

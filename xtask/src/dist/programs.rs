@@ -17,7 +17,7 @@ use crate::proc::{cargo, dist, output, target};
 /// benchmarks find them.
 pub(super) fn build(optimisation: Optimisation) -> Result<PathBuf, String> {
     match optimisation {
-        Optimisation::Quick => compile("release", None),
+        Optimisation::Quick => compile("release", Some("-Copt-level=1")),
         Optimisation::Plain => compile("dist", None),
         Optimisation::Guided => build_guided(),
     }
