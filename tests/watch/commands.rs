@@ -157,3 +157,19 @@ fn a_watched_key_costs_one_get_for_each_change() {
         assert!((0..20).all(|_| read() == Some(number.to_string().into())), "its own write");
     }
 }
+
+#[test]
+#[ignore = "second tier: the cache adds keys to its watch once a second"]
+fn a_cache_that_gains_keys_leaves_few_requests_at_the_replica() {
+    let cluster = TestCluster::start(1, 1);
+    let reader = cluster.connect();
+    let cached = patient().max_staleness(Duration::from_secs(3600)).watched(true);
+    let count = |name| metric(cluster.nodes()[0].admin, name);
+    for number in 0..10 {
+        let gets = count("rondo_watch_gets_total");
+        reader.get(format!("key-{number}"), &cached).expect("read");
+        assert!(eventually(|| gets < count("rondo_watch_gets_total")), "the watch reads the new key");
+    }
+    let waiting = count("rondo_watch_requests");
+    assert!(waiting <= 5.0, "each new key abandons a request, and {waiting} are still waiting");
+}
