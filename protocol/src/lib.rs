@@ -21,6 +21,7 @@ pub mod event;
 pub mod hot_keys;
 pub mod key_list;
 pub mod key_queue;
+pub mod lateness;
 pub mod limits;
 pub mod node;
 pub mod now;

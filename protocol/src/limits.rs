@@ -94,6 +94,18 @@ pub const DISK_SLOW_FOR: Duration = Duration::from_secs(4);
 pub const READ_HEDGE_AFTER: Duration = Duration::from_millis(20);
 /// Minimum hedge delay of a read. Below it, asking further replicas costs more than it saves.
 pub const READ_HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);
+/// Minimum hedge delay of a coordinator. Below it, asking further replicas costs more than it saves.
+pub const HEDGE_DELAY_MIN: Duration = Duration::from_millis(1);
+/// Maximum hedge delay of a coordinator. A hedged get then still ends within the objective of 10 ms.
+pub const HEDGE_DELAY_MAX: Duration = Duration::from_millis(4);
+/// The number of gets after which the hedge delay is computed again, and older latencies lose half their weight.
+pub const HEDGE_SAMPLES: u32 = 256;
+/// The time after which an unanswered write makes its node overdue. It is twice the longest delay of a log batch on a
+/// node that slows its writers down.
+pub const WRITE_OVERDUE_AFTER: Duration = Duration::from_millis(50);
+/// Maximum number of distinct send times that are kept for the unanswered requests of one node, at 16 bytes each.
+/// Further requests get the latest of these times.
+pub const UNANSWERED_GROUPS_MAX: usize = 256;
 /// The budget for hedged reads: one in this many reads may ask extra replicas when it is slow.
 pub const READS_PER_HEDGE: u32 = 20;
 /// The burst size of the hedging budget: the number of reads that may hedge at once after a quiet time.
