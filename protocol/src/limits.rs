@@ -89,11 +89,6 @@ pub const DISK_SLOW_LAG: Duration = Duration::from_millis(400);
 /// How long a disk must be slow before it is reported. This is longer than the stalls that a checkpoint or another
 /// program causes on a healthy disk.
 pub const DISK_SLOW_FOR: Duration = Duration::from_secs(4);
-/// Maximum hedge delay: how long a read waits for its quorum before it asks more replicas. The actual delay is shorter
-/// if recent reads were fast.
-pub const READ_HEDGE_AFTER: Duration = Duration::from_millis(20);
-/// Minimum hedge delay of a read. Below it, asking further replicas costs more than it saves.
-pub const READ_HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);
 /// Minimum hedge delay of a coordinator. Below it, asking further replicas costs more than it saves.
 pub const HEDGE_DELAY_MIN: Duration = Duration::from_millis(1);
 /// Maximum hedge delay of a coordinator. A hedged get then still ends within the objective of 10 ms.
@@ -110,8 +105,10 @@ pub const UNANSWERED_GROUPS_MAX: usize = 256;
 pub const READS_PER_HEDGE: u32 = 20;
 /// The burst size of the hedging budget: the number of reads that may hedge at once after a quiet time.
 pub const READ_HEDGES_SAVED_MAX: u32 = 10;
-/// The half-life of the latency samples that decide which reads are slow enough to hedge.
-pub const READ_TIMES_KEPT: Duration = Duration::from_secs(60);
+/// How often a coordinator forgets the unanswered requests of a peer that does answer, because they may be lost.
+pub const LATENESS_RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time for which one unanswered load makes a coordinator prefer other replicas to its own disk.
+pub const OWN_DISK_AVOIDED_MAX: Duration = Duration::from_millis(100);
 
 /// Maximum number of clients whose last write outcome a register (a linearizable key) remembers in order to recognize
 /// retries. Retrying a forgotten write may end with an unknown outcome. This is also the maximum number of requests in

@@ -171,6 +171,12 @@ pub enum Planted {
     /// Planted bug: a change feed takes its resume time from the wall clock. That time may exceed the persisted upper
     /// bound on the shard's timestamps.
     WatermarkNotDurable,
+    /// Planted bug: a coordinator never hedges a slow get.
+    NoHedge,
+    /// Planted bug: a coordinator asks replicas in the order of the preference list, however late they are.
+    OverdueAskedFirst,
+    /// Planted bug: a peer stays overdue after its link has closed and opened again.
+    OverdueOutlivesLink,
 }
 
 #[cfg(feature = "planted")]

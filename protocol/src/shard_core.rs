@@ -15,10 +15,10 @@ use crate::coordinator::clock_skew::ClockSkew;
 use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::durability::Durability;
 use crate::coordinator::forward;
-use crate::coordinator::hedging::Hedging;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::key_inspection;
 use crate::coordinator::key_list;
+use crate::coordinator::late_replicas::LateReplicas;
 use crate::coordinator::missed;
 use crate::coordinator::reach::Reach;
 use crate::coordinator::register;
@@ -70,7 +70,7 @@ impl ShardCore {
             clock,
             clock_skew: ClockSkew::default(),
             durability: Durability::new(boot.recovered),
-            hedging: Hedging::default(),
+            late: LateReplicas::default(),
             arena: BytesMut::new(),
             loading: BTreeMap::new(),
             sharing: Sharing::default(),
@@ -128,6 +128,7 @@ impl ShardCore {
             Event::LinkChanged { peer, shards, is_up } => {
                 let is_news = cx.state.reach.change(peer, shards, is_up);
                 if is_news && !is_up {
+                    cx.state.late.on_link_down(peer);
                     wake::link_down(peer, shards, operations, cx);
                     cx.state.repair.rounds.lost(peer, shards, now.instant);
                 } else if is_news {
@@ -201,6 +202,13 @@ impl ShardCore {
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
         let feeds = self.state.feeds.next_deadline(self.state.is_stopping);
         self.operations.earliest_wake().into_iter().chain(repair).chain(watches).chain(feeds).min()
+    }
+
+    /// Returns the earliest time at which a request must be woken, for example to hedge. Unlike the other deadlines in
+    /// [`ShardCore::next_deadline`], this one must be met within a fraction of a millisecond.
+    #[inline]
+    pub fn next_wake(&self) -> Option<Instant> {
+        self.operations.earliest_wake()
     }
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
@@ -372,6 +380,7 @@ fn on_message(
 ) {
     cx.state.clock_skew.on_clock(from.node, stamp.wall, cx.now);
     if makes_sense(from, &message, cx) {
+        cx.state.late.on_received(from, &message, cx.now.instant);
         deliver(from, stamp.epoch, (message, known), operations, cx);
     }
 }
@@ -526,6 +535,7 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
 }
 
 fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.late.on_loaded();
     if let LoadResult::Object { object, .. } = &found
         && object.purge_at().is_some_and(|purge_at| cx.state.view.is_gone(purge_at))
     {

@@ -12,9 +12,10 @@ use core::num::NonZeroU16;
 use super::Requester;
 use super::clock_skew::ClockSkew;
 use super::durability::{Durability, Waiter};
-use super::hedging::Hedging;
+use super::late_replicas::{LateRank, LateReplicas};
 use super::plan::Plan;
 use super::reach::Reach;
+use super::replica_set::ReplicaSet;
 use super::shard_clock::ShardClock;
 use super::sharing::Sharing;
 use super::write_back::WriteBackStep;
@@ -48,7 +49,7 @@ pub(crate) struct CoreState {
     pub(crate) clock: ShardClock,
     pub(crate) clock_skew: ClockSkew,
     pub(crate) durability: Durability,
-    pub(crate) hedging: Hedging,
+    pub(crate) late: LateReplicas,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
     /// The keys that are being loaded from the store for waiting writes. Maps a key's token to the ID of its load
@@ -113,17 +114,41 @@ impl Context<'_> {
     pub(crate) fn send(&mut self, plan: &Plan, place: usize, message: PeerMessage) -> bool {
         let node = plan.nodes(&self.state.view)[place];
         let Some(to) = self.state.reach.owner(node, plan.group.vnode) else { return false };
+        self.state.late.on_sent(to, &message, self.now.instant);
         self.effects.push(Effect::Send { to, epoch: plan.epoch, message });
         true
     }
 
+    /// Returns the reachable node in `among` that is least late. Of equally late ones it prefers the local copy, and
+    /// then the order of the preference list. This node is skipped if its copy does not count in `plan`.
+    #[inline]
+    pub(crate) fn least_late(&self, plan: &Plan, among: ReplicaSet) -> Option<usize> {
+        let (state, now) = (&*self.state, self.now.instant);
+        let mine = plan.me.map(usize::from).filter(|me| among.has(*me));
+        let mut best = mine.map(|me| (state.late.rank_of_own(now), me));
+        for place in among.places() {
+            if best.is_some_and(|(rank, _)| rank == LateRank::IN_TIME) {
+                break;
+            }
+            let node = plan.nodes(&state.view)[place];
+            let Some(peer) = state.reach.owner(node, plan.group.vnode) else { continue };
+            let rank = state.late.rank_of(peer, now);
+            if best.is_none_or(|(least, _)| rank < least) {
+                best = Some((rank, place));
+            }
+        }
+        best.map(|(_, place)| place)
+    }
+
     /// Sends `message` to a peer's shard, tagged with the current topology epoch.
     pub(crate) fn send_back(&mut self, to: PeerShard, message: PeerMessage) {
+        self.state.late.on_sent(to, &message, self.now.instant);
         self.effects.push(Effect::Send { to, epoch: self.state.view.epoch, message });
     }
 
     /// Requests a load of `key` from the local store. The result goes to the operation identified by `ticket`.
     pub(crate) fn load(&mut self, ticket: Ticket, key: &ObjectKey) {
+        self.state.late.on_load(self.now.instant);
         self.effects.push(Effect::Load { ticket, key: key.clone() });
     }
 

@@ -1,4 +1,4 @@
-//! Forwards a write from a node that has no usable copy of the key. The target is the first reachable replica. If there
+//! Forwards a write from a node that has no usable copy of the key. The target is the least late reachable replica. If there
 //! is none and a sloppy quorum is allowed, the target is the first fallback node, which may be this node.
 //!
 //! ```text
@@ -151,24 +151,38 @@ impl Forward {
     }
 
     /// Forwards the write to the next reachable node that can coordinate it. Returns where the write goes: to a peer,
-    /// to this node, or nowhere if no node is left.
+    /// to this node, or nowhere if no node is left. A node that is still becoming a replica in a ring change cannot
+    /// coordinate, and a fallback node can only in a sloppy quorum.
     fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
+        let replicas = cx.state.view.placement(self.plan.group).ring;
+        while let Some(place) = cx.least_late(&self.plan, replicas.without(self.tried)) {
+            if self.send_to(place, ticket, cx) {
+                return ForwardTarget::Peer;
+            }
+        }
         for place in 0..self.plan.nodes(&cx.state.view).len() {
-            if self.tried.has(place) || !self.plan.may_coordinate(place, cx) {
+            if self.tried.has(place) || self.plan.is_replica(place) || !self.plan.is_sloppy {
                 continue;
             }
-            self.tried.set(place);
-            let node = self.plan.nodes(&cx.state.view)[place];
-            if node == cx.state.view.me {
-                if self.plan.is_replica(place) { continue } else { return ForwardTarget::Here }
+            if self.plan.nodes(&cx.state.view)[place] == cx.state.view.me {
+                return ForwardTarget::Here;
             }
-            let message = PeerMessage::Forward { ticket, request: Box::new(self.request.clone()) };
-            if cx.send(&self.plan, place, message) {
-                self.target = node;
+            if self.send_to(place, ticket, cx) {
                 return ForwardTarget::Peer;
             }
         }
         ForwardTarget::Nobody
+    }
+
+    /// Sends the write to the node at index `place` of the preference list. Returns false if that node is unreachable.
+    fn send_to(&mut self, place: usize, ticket: Ticket, cx: &mut Context<'_>) -> bool {
+        self.tried.set(place);
+        let is_sent =
+            cx.send(&self.plan, place, PeerMessage::Forward { ticket, request: Box::new(self.request.clone()) });
+        if is_sent {
+            self.target = self.plan.nodes(&cx.state.view)[place];
+        }
+        is_sent
     }
 }
 

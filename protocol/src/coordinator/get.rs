@@ -10,7 +10,7 @@
 //! The get replies once R replicas (the read quorum) agree and one of them has sent the full object. If replicas are
 //! slow, it asks the remaining ones too (hedging). It is refused if too few replicas are left to form the quorum.
 //!
-//! The local copy is read first, and counts as an answer once it is durable. In a sloppy quorum, fallback nodes are
+//! The local copy is read first unless its disk is overdue, and counts as an answer once it is durable. In a sloppy quorum, fallback nodes are
 //! asked in place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets
 //! of one key can share an answer: see [`super::sharing`].
 //!
@@ -68,11 +68,19 @@ pub(crate) struct Get {
     begun: Instant,
     /// When the get stopped waiting for the local disk; `None` while it is still waiting.
     own_at: Option<Instant>,
-    has_hedged: bool,
+    hedge: Hedge,
     /// The replicas that had not answered yet when the get hedged, that is, asked further replicas because it was slow.
     silent: ReplicaSet,
     /// The refusal reason of the replica that failed most recently.
     refusal: Refusal,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Hedge {
+    NotDue,
+    /// The hedge is due, but the budget has not allowed it yet.
+    Denied,
+    Sent,
 }
 
 /// Starts a get whose replicas, quorum and deadline are already selected. If a get of the same key is in progress and
@@ -87,8 +95,10 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         cx.state.stats.reads_shared += 1;
         return get.joined.push(requester);
     }
-    let wake = plan.deadline.min(cx.now.instant + cx.state.hedging.after());
-    let own_at = plan.me.is_none().then_some(cx.now.instant);
+    let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);
+    let wake =
+        if may_hedge { plan.deadline.min(cx.now.instant + cx.state.late.hedging.delay()) } else { plan.deadline };
+    cx.state.late.forget_old_loads(cx.now.instant);
     let get = Get {
         requester,
         joined: Vec::new(),
@@ -103,8 +113,8 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         told: Vec::new(),
         own: None,
         begun: cx.now.instant,
-        own_at,
-        has_hedged: false,
+        own_at: Some(cx.now.instant),
+        hedge: Hedge::NotDue,
         silent: ReplicaSet::NONE,
         refusal: Refusal::NotEnoughReplicas,
     };
@@ -189,28 +199,31 @@ impl Get {
         self.advance(ticket, cx)
     }
 
-    /// Handles the get's timer. Sends hedged requests to further replicas (at most once, if the hedging budget allows
-    /// it), or gives up at the deadline.
-    pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
-        if self.plan.deadline <= cx.now.instant {
-            return self.give_up(Refusal::NotEnoughReplicas, cx);
+    /// Handles the get's timer: hedges, or gives up at the deadline. Also returns the next wake-up time.
+    pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> (Progress, Instant) {
+        let (now, deadline) = (cx.now.instant, self.plan.deadline);
+        if deadline <= now {
+            return (self.give_up(Refusal::NotEnoughReplicas, cx), deadline);
         }
         // The get is waiting for a slow disk or peer. Copy the key, so that it does not pin the request's receive
         // buffer for that long.
         self.key = self.key.copied();
         let others = self.plan.quorum.replicas();
-        if !core::mem::replace(&mut self.has_hedged, true) && self.next_to_ask(others, cx).is_some() {
-            if !cx.state.hedging.spend() {
-                cx.state.stats.read_hedges_saved += 1;
-                return Progress::Waits;
-            }
-            cx.state.stats.read_hedges += 1;
-            self.silent = self.plan.quorum.silent(self.asked);
-            while let Some(place) = self.next_to_ask(others, cx) {
-                self.ask(place, self.whole.is_empty(), ticket, cx);
-            }
+        if self.next_to_ask(others, cx).is_none() {
+            return (Progress::Waits, deadline);
         }
-        Progress::Waits
+        if !cx.state.late.hedging.spend() {
+            cx.state.stats.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
+            self.hedge = Hedge::Denied;
+            // The useful hedges of other gets refill the budget, so try again after twice the time.
+            return (Progress::Waits, deadline.min(now + (now - self.begun)));
+        }
+        cx.state.stats.read_hedges += 1;
+        (self.hedge, self.silent) = (Hedge::Sent, self.plan.quorum.silent(self.asked));
+        while let Some(place) = self.next_to_ask(others, cx) {
+            self.ask(place, self.whole.is_empty(), ticket, cx);
+        }
+        (Progress::Waits, deadline)
     }
 
     fn on_object(&mut self, place: usize, object: Option<EncodedObject>, cx: &mut Context<'_>) {
@@ -277,9 +290,9 @@ impl Get {
             return self.give_up(self.refusal, cx);
         }
         if self.plan.quorum.is_reached() && !self.whole.is_empty() && awaited_own.is_none() {
-            cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
-            if self.has_hedged && !self.plan.quorum.silent(self.silent).is_empty() {
-                cx.state.hedging.refund();
+            cx.state.late.hedging.note(cx.now.instant - self.begun);
+            if self.hedge == Hedge::Sent && !self.plan.quorum.silent(self.silent).is_empty() {
+                cx.state.late.hedging.refund();
             }
             if self.requester.is_watcher() {
                 return self.finish_watch_get(cx);

@@ -131,6 +131,6 @@ impl ShardCore {
         state.stats.gets += 1;
         state.stats.replies_done += 1;
         state.hot_keys.count(key, now.instant);
-        state.hedging.note(Duration::ZERO, now.instant);
+        state.late.hedging.note(Duration::ZERO);
     }
 }

@@ -140,12 +140,6 @@ impl Plan {
         self.quorum.replicas().has(place)
     }
 
-    /// True if the node at index `place` of the preference list may coordinate a write. A node that is still becoming a
-    /// replica in a ring change may not. A fallback node may only in a sloppy quorum.
-    pub(crate) fn may_coordinate(&self, place: usize, cx: &Context<'_>) -> bool {
-        if self.is_replica(place) { cx.state.view.placement(self.group).ring.has(place) } else { self.is_sloppy }
-    }
-
     /// When a value written `now` expires.
     pub(crate) fn expiry(&self, now: Now) -> Option<Hlc> {
         expiry(self.lifetime, now)

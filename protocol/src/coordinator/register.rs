@@ -55,7 +55,7 @@ use super::plan::{Access, Plan};
 use super::quorum::Quorum;
 use super::replica_set::ReplicaSet;
 use crate::causality::Ballot;
-use crate::limits::{REGISTER_PAUSE, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
+use crate::limits::{HEDGE_DELAY_MIN, REGISTER_PAUSE, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
 use crate::now::Instant;
 use crate::planted::is_any_planted;
 use crate::register::OlderOutcomes;
@@ -99,7 +99,7 @@ pub(crate) struct Register {
     /// slow.
     silent: ReplicaSet,
     pauses: u32,
-    /// When the current ballot was chosen.
+    /// When the current ballot was chosen, or the operation began if it has none.
     bid_at: Instant,
     /// The reason for the most recent refusal by a replica.
     refusal: Refusal,
@@ -245,11 +245,16 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     operations.wake_at(ticket, wake);
     if has_turn && is_attempt_over {
         bid(ticket, operations, cx);
-    } else if is_slow && cx.state.hedging.spend() {
+    } else if is_slow && cx.state.late.hedging.spend() {
         cx.state.stats.read_hedges += 1;
         read_again(ticket, operations, cx);
     } else if let Some(register) = get_mut(ticket, operations) {
         register.silent = ReplicaSet::NONE;
+        if is_slow {
+            // The useful hedges of other gets refill the budget, so try again after twice the time.
+            let again = now + (now - register.bid_at).max(HEDGE_DELAY_MIN);
+            operations.wake_at(ticket, wake.min(again));
+        }
     }
 }
 

@@ -140,8 +140,8 @@ pub(crate) fn lost(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Get(get)) => {
-            let (progress, deadline) = (get.woken(ticket, cx), get.plan.deadline);
-            operations.wake_at(ticket, deadline);
+            let (progress, next) = get.woken(ticket, cx);
+            operations.wake_at(ticket, next);
             progress
         }
         Some(Operation::Put(put)) => {

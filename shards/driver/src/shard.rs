@@ -267,15 +267,26 @@ impl Shard {
     /// [`Shard::end_turn`] afterwards.
     pub fn tick(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
         self.take_look(now, look, out);
-        if !self.log.is_sealing && self.core.next_deadline().is_some_and(|deadline| deadline <= now.instant) {
-            self.core.handle_deadline(now, &mut self.effects);
-            self.perform_all(now, out);
-        }
+        self.wake(now, out);
         self.look_at_links(now, out);
         self.refresh_filter(out);
         self.maintain(now, out);
         self.save_cursors_if_due(now.instant);
         self.tick_catalogue(now);
+    }
+
+    /// Runs the timeouts that are due, without the periodic work of a tick. Call it at [`Shard::next_wake`].
+    pub fn wake(&mut self, now: Now, out: &mut Outputs) {
+        if !self.log.is_sealing && self.core.next_deadline().is_some_and(|deadline| deadline <= now.instant) {
+            self.core.handle_deadline(now, &mut self.effects);
+            self.perform_all(now, out);
+        }
+    }
+
+    /// When a request must be woken next. A hedge is due within milliseconds, so it cannot wait for a tick.
+    #[inline]
+    pub fn next_wake(&self) -> Option<Instant> {
+        self.core.next_wake().filter(|_| !self.log.is_sealing)
     }
 
     /// When the next [`Shard::tick`] is due if no event comes first.

@@ -72,6 +72,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     let reactor = Reactor::assemble(reactor_parts, driver, open.store_thread, open.maintenance);
 
     spawn_detached(tick_loop(reactor.clone()));
+    spawn_detached(super::wake_timer::wake_loop(reactor.clone()));
     spawn_detached(answer_pump(reactor.clone()));
     spawn_detached(super::device_reads::read_pump(reactor.clone()));
     spawn_detached(reply_pump(reactor.clone(), inbox.clone()));

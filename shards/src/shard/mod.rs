@@ -12,3 +12,4 @@ pub(crate) mod mesh;
 pub(crate) mod reactor;
 pub(crate) mod slow_requests;
 pub(crate) mod tick;
+pub(crate) mod wake_timer;

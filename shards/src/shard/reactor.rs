@@ -42,6 +42,7 @@ use crate::shard::losses::Losses;
 use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
 use crate::shard::tick::Ticks;
+use crate::shard::wake_timer::WakeTimer;
 use crate::status::catch_up::CatchUp;
 use crate::status::counters::IoCounters;
 use crate::status::watch::ShardWatch;
@@ -68,6 +69,7 @@ pub(crate) struct Reactor {
     /// The time at which the current turn of the event loop started.
     pub(crate) now: Now,
     pub(crate) ticks: Ticks,
+    pub(super) wake_timer: WakeTimer,
     is_in_turn: bool,
     /// Wakes the task `turn_loop`, which ends the current event-loop iteration and flushes the buffered output.
     turn_notify: Rc<Notify>,
@@ -202,6 +204,7 @@ impl Reactor {
             client_sockets: ClientSockets::default(),
             counters: IoCounters::default(),
             ticks: Ticks::default(),
+            wake_timer: WakeTimer::default(),
             is_in_turn: false,
             turn_notify: Rc::default(),
             received: 0,
@@ -262,6 +265,7 @@ impl Reactor {
             self.listed.drain(..).for_each(|socket| socket.flush());
         }
         self.flush_clients();
+        self.wake_timer.set(self.driver.next_wake());
         self.measure();
     }
 

@@ -1,8 +1,8 @@
 //! The shard's periodic timer.
 //!
-//! Instead of a timer per request, the shard runs one check every few milliseconds, called a *tick*. A tick handles
-//! request deadlines, link liveness, slow connections, commands to drain or stop, and the periodic reports. An idle
-//! shard skips the ticks that would have nothing to do.
+//! The shard runs one check every few milliseconds, called a *tick*. A tick handles repair, link liveness, slow
+//! connections, commands to drain or stop, and the periodic reports. An idle shard skips the ticks that would have
+//! nothing to do. Requests cannot wait that long for their hedges, and use the [`super::wake_timer`].
 
 use core::time::Duration;
 use std::rc::Rc;

@@ -1,6 +1,6 @@
 //! Selects the replicas that a get asks, and which of them send the full object.
 //!
-//! A get asks only as many replicas as the quorum needs, starting with the local copy. One of them is asked for the
+//! A get asks only as many replicas as the quorum needs, starting with the local copy; overdue replicas come last. One of them is asked for the
 //! full object. The get asks more replicas if one fails, if hedging is due, or if the answers differ and full objects
 //! are needed. Fallback nodes are asked last and always send full objects.
 
@@ -53,14 +53,12 @@ impl Get {
         self.first_reachable(rest.and(self.asked), cx).or_else(|| self.first_reachable(rest, cx))
     }
 
-    /// The first reachable replica in `among` that has not failed: this node first, then in preference list order.
+    /// The least late reachable replica in `among` that has not failed. A get for a watch needs the local copy, however
+    /// late it is.
     fn first_reachable(&self, among: ReplicaSet, cx: &Context<'_>) -> Option<usize> {
         let among = among.without(self.plan.quorum.failed());
-        let mine = self.plan.me.map(usize::from).filter(|me| among.has(*me));
-        mine.or_else(|| {
-            let nodes = self.plan.nodes(&cx.state.view);
-            among.places().find(|place| cx.state.is_reachable(nodes[*place], self.plan.group.vnode))
-        })
+        let needed = self.plan.me.map(usize::from).filter(|me| self.requester.is_watcher() && among.has(*me));
+        needed.or_else(|| cx.least_late(&self.plan, among))
     }
 
     pub(super) fn ask(&mut self, place: usize, whole: bool, ticket: Ticket, cx: &mut Context<'_>) {
@@ -71,6 +69,7 @@ impl Get {
             self.asked_whole.set(place);
         }
         if is_mine {
+            self.own_at = None;
             return cx.load(ticket, &self.key);
         }
         let message = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: !whole };

@@ -2,6 +2,7 @@
 
 use super::changing::enter;
 use super::ending::succeed;
+use super::requests::RegisterRequest;
 use super::rounds::{accept, ask};
 use super::{Register, RegisterStage, has_majority, take};
 use crate::causality::Ballot;
@@ -19,24 +20,24 @@ use crate::ticket::Ticket;
 pub(super) fn read(mut register: Box<Register>, is_first: bool, operations: &mut InFlight, cx: &mut Context<'_>) {
     register.stage =
         RegisterStage::Reading { is_first, newest: Ballot::default(), holders: ReplicaSet::NONE, record: None };
+    cx.state.late.forget_old_loads(cx.now.instant);
     let (asked, teller) = if is_first { nearest(&register, cx) } else { (register.plan.quorum.replicas(), None) };
     let is_whole = |place| teller.is_none_or(|teller| teller == place);
     ask(register, asked, |place| Ask::Read { is_whole: is_whole(place) }, operations, cx);
 }
 
-/// Selects a minimal quorum of reachable replicas, preferring this node. Also returns the replica to ask for the full
+/// Selects a minimal quorum of reachable replicas, the least late first. Also returns the replica to ask for the full
 /// record. If too few replicas are reachable, returns all of them and `None`.
 fn nearest(register: &Register, cx: &Context<'_>) -> (ReplicaSet, Option<usize>) {
-    let (plan, view) = (&register.plan, &cx.state.view);
-    let (quorum, own) = (plan.quorum.anew(), plan.me.map(usize::from));
-    let nodes = plan.nodes(view);
-    let is_there = |place: &usize| nodes[*place] != view.me && cx.state.is_reachable(nodes[*place], plan.group.vnode);
-    let (mut nearest, mut teller) = (ReplicaSet::NONE, None);
-    for place in own.into_iter().chain(quorum.replicas().places().filter(is_there)) {
-        if quorum.wanted(nearest).has(place) {
-            nearest.set(place);
-            teller = teller.or(Some(place));
-        }
+    let (plan, quorum) = (&register.plan, register.plan.quorum.anew());
+    // A read for a watch needs the local copy, however late it is.
+    let is_watched = register.requests.iter().any(RegisterRequest::is_watch_get);
+    let mut teller = plan.me.map(usize::from).filter(|_| is_watched);
+    let mut nearest = ReplicaSet::NONE;
+    teller.into_iter().for_each(|own| nearest.set(own));
+    while let Some(place) = cx.least_late(plan, quorum.wanted(nearest).without(nearest)) {
+        nearest.set(place);
+        teller = teller.or(Some(place));
     }
     if quorum.suffice(nearest) { (nearest, teller) } else { (quorum.replicas(), None) }
 }
@@ -60,7 +61,7 @@ pub(super) fn conclude_read(
 ) {
     let Some(mut register) = take(ticket, operations) else { return };
     if !register.plan.quorum.silent(core::mem::replace(&mut register.silent, ReplicaSet::NONE)).is_empty() {
-        cx.state.hedging.refund();
+        cx.state.late.hedging.refund();
     }
     let mut agreeing = register.plan.quorum;
     agreeing.recount(holders);

@@ -185,7 +185,7 @@ impl RegisterRequest {
         match &self.purpose {
             Purpose::Settle(pull) => settled(*pull, key, Ok(()), cx),
             Purpose::Get(requester) => {
-                cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
+                cx.state.late.hedging.note(cx.now.instant - self.begun);
                 let reply = if self.is_watch_get() { reply_of_register(record, reply, cx.now.wall) } else { reply };
                 cx.answer_after(self.begun, None, *requester, reply);
             }

@@ -49,7 +49,7 @@ pub(super) fn ask(
     register.is_spreading = matches!(register.stage, RegisterStage::Accepting { .. });
     let mut wake = register.wake();
     if matches!(register.stage, RegisterStage::Reading { is_first: true, .. }) {
-        wake = wake.min(cx.now.instant + cx.state.hedging.after());
+        wake = wake.min(cx.now.instant + cx.state.late.hedging.delay());
     }
     let ticket = operations.insert(Operation::Register(register), Some(wake));
     let Some(register) = get_mut(ticket, operations) else { return };
