@@ -56,6 +56,11 @@ pub const WRITE_BYTES_IN_FLIGHT_MAX: usize = 4 * OBJECT_BYTES_MAX;
 pub const REPLIED_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4;
 /// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
+/// The first pause before a write is sent again to replicas that have answered in another epoch. It doubles each time.
+pub const EPOCH_RETRY_AFTER: Duration = Duration::from_millis(4);
+/// How often a write is sent again to replicas that answer in another epoch. The pauses add up to one second, in which
+/// a node that has heard of a new epoch fetches it and saves it on its disk.
+pub const EPOCH_RETRIES_MAX: u8 = 8;
 /// Timeout of an inspection of a key. It is short because an operator waits.
 pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
 /// Concurrent reads of a key share one answer only if their deadlines differ by at most this duration. A read may

@@ -177,6 +177,8 @@ pub enum Planted {
     OverdueAskedFirst,
     /// Planted bug: a peer stays overdue after its link has closed and opened again.
     OverdueOutlivesLink,
+    /// Planted bug: a put ends as unknown as soon as the replicas that it needs have answered in another epoch.
+    NewEpochFailsPut,
 }
 
 #[cfg(feature = "planted")]

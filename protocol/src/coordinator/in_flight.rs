@@ -77,6 +77,8 @@ pub(crate) enum Operation {
 #[must_use]
 pub(crate) enum Progress {
     Waits,
+    /// The operation waits, and its timer is set to this time.
+    WaitsUntil(Instant),
     /// The reply has been sent. The operation keeps waiting for the remaining replicas, unless
     /// [`REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
     Replied,
@@ -241,6 +243,7 @@ impl InFlight {
         let ticket = self.named(ticket);
         match progress {
             Progress::Waits => return,
+            Progress::WaitsUntil(wake) => return self.wake_at(ticket, wake),
             Progress::Replied if self.replied < REPLIED_IN_FLIGHT_MAX => {
                 let room = &mut self.room[ticket.index as usize];
                 self.write_bytes -= core::mem::take(&mut room.write_bytes) as usize;

@@ -12,10 +12,13 @@
 //! Before the append the write has had no effect, and a refusal guarantees that. After the append, the write either
 //! gets W acknowledgements or has an unknown outcome. A delete is a put of a tombstone.
 //!
+//! A replica in another epoch does not count. If the quorum needs it, the write is sent to it again ([`resend`]).
+//!
 //! In a sloppy quorum one fallback node may stand in for each missing copy. A write that a fallback coordinates is
 //! reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply which
 //! replicas lack the write.
 
+mod resend;
 mod version;
 
 use super::Requester;
@@ -39,6 +42,7 @@ use crate::view::ConflictPolicy;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
+use resend::Resend;
 use version::check_possible;
 
 #[derive(Debug)]
@@ -47,6 +51,7 @@ pub(crate) struct Put {
     pub(super) plan: Plan,
     key: ObjectKey,
     stage: PutStage,
+    resend: Resend,
 }
 
 #[derive(Debug)]
@@ -90,7 +95,13 @@ pub(crate) fn start(
     match admitted {
         Err(refusal) => cx.refuse(requester, refusal),
         Ok(seen) => {
-            let put = Put { requester, plan, key, stage: PutStage::Waiting { context, seen, value } };
+            let put = Put {
+                requester,
+                plan,
+                key,
+                stage: PutStage::Waiting { context, seen, value },
+                resend: Resend::default(),
+            };
             let wake = put.next_wake(cx);
             let ticket = operations.insert(Operation::Put(put), Some(wake));
             key_queue::begin(ticket, operations, cx);
@@ -101,11 +112,11 @@ pub(crate) fn start(
 /// Handles a topology change for a write that is already in the log. Acknowledgements from the old epoch do not count
 /// in the new one, so the write selects its replicas again and is sent to them under a new operation ID.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(Operation::Put(Put { requester, plan, key, stage })) = operations.remove(ticket) else { return };
+    let Some(Operation::Put(Put { requester, plan, key, stage, .. })) = operations.remove(ticket) else { return };
     let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.state, cx.now) else {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     };
-    let put = Put { requester, plan, key, stage };
+    let put = Put { requester, plan, key, stage, resend: Resend::default() };
     let wake = put.next_wake(cx);
     let ticket = operations.insert(Operation::Put(put), Some(wake));
     if let Some(Operation::Put(put)) = operations.get_mut(ticket) {
@@ -132,7 +143,7 @@ impl Put {
     /// Turns this operation into its original requester and request, so that it can be restarted. Returns `None` if the
     /// write is already in the log.
     pub(super) fn into_request(self) -> Option<(Vec<Requester>, DataRequest)> {
-        let Put { requester, plan: Plan { options, .. }, key, stage } = self;
+        let Put { requester, plan: Plan { options, .. }, key, stage, .. } = self;
         let PutStage::Waiting { context, value, .. } = stage else { return None };
         let request = match value {
             Some(value) => DataRequest::Put { key, options, context, value },
@@ -227,7 +238,8 @@ impl Put {
         self.conclude(ticket, cx)
     }
 
-    /// Handles a replica's answer. An answer from another epoch counts as a failure.
+    /// Handles a replica's answer. An answer from another epoch counts as a failure, but the replica may be asked
+    /// again.
     pub(crate) fn replicated(
         &mut self,
         ticket: Ticket,
@@ -240,6 +252,9 @@ impl Put {
             self.plan.quorum.record_answer(place);
         } else {
             self.plan.quorum.record_failure(place);
+            if epoch != self.plan.epoch {
+                self.resend.note_other_epoch(place);
+            }
         }
         self.conclude(ticket, cx)
     }
@@ -255,6 +270,9 @@ impl Put {
     /// deadline. Also returns the next wake-up time.
     pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> (Progress, Instant) {
         if cx.now.instant < self.plan.deadline {
+            if self.resend_in_epoch(ticket, cx) {
+                return (self.conclude(ticket, cx), self.next_wake(cx));
+            }
             let is_storing = matches!(self.stage, PutStage::Storing { .. });
             if is_storing {
                 self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
@@ -287,6 +305,9 @@ impl Put {
     /// Replies as soon as the outcome is certain, and ends when every replica has answered or failed.
     fn conclude(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if !self.plan.quorum.can_still_be_reached() {
+            if let Some(at) = self.await_epoch(cx) {
+                return Progress::WaitsUntil(at);
+            }
             self.ask_fallbacks(ticket, 0, cx);
         }
         let quorum = &self.plan.quorum;

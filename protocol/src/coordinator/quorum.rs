@@ -66,6 +66,11 @@ impl Quorum {
         }
     }
 
+    /// Records that the nodes in `places` are asked again, so that their earlier failures do not count.
+    pub fn ask_again(&mut self, places: ReplicaSet) {
+        self.failed = self.failed.without(places);
+    }
+
     #[inline]
     pub fn is_reached(&self) -> bool {
         self.suffice(self.answered)

@@ -163,6 +163,8 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
             register.stage = RegisterStage::Waiting;
             enter(ticket, operations, cx);
         }
+        // A new epoch reaches the nodes one after the other, so the next attempt may find them in the same one.
+        None if refusal == Refusal::EpochTooOld && register.has_turn => pause(ticket, operations, cx),
         None => give_up(ticket, refusal, operations, cx),
     }
 }

@@ -1,0 +1,68 @@
+//! Sends a write again to the replicas that have answered in another epoch.
+//!
+//! A new epoch reaches the nodes one after the other. Meanwhile a coordinator and a replica may be in different epochs,
+//! and the replica's answer does not count. Either side learns of the newer epoch from the other's message, and adopts
+//! it within milliseconds. So a write that needs such a replica waits for that, and does not end as unknown.
+//!
+//! If the coordinator is the one that is behind, [`super::view_changed`] sends the write in the new epoch.
+
+use super::{Put, PutStage, push};
+use crate::coordinator::context::Context;
+use crate::coordinator::replica_set::ReplicaSet;
+use crate::limits::{EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER};
+use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
+use crate::ticket::Ticket;
+
+#[derive(Debug, Default)]
+pub(super) struct Resend {
+    /// The nodes whose last answer came from another epoch.
+    other_epoch: ReplicaSet,
+    retries: u8,
+    /// True while the write's timer is set for the next retry.
+    is_pausing: bool,
+}
+
+impl Resend {
+    pub(super) fn note_other_epoch(&mut self, place: usize) {
+        self.other_epoch.set(place);
+    }
+}
+
+impl Put {
+    /// Returns the time at which to send the write again, if the nodes in another epoch could complete its quorum.
+    pub(super) fn await_epoch(&mut self, cx: &Context<'_>) -> Option<Instant> {
+        let Resend { other_epoch, retries, .. } = self.resend;
+        let mut hoped = self.plan.quorum;
+        hoped.ask_again(other_epoch);
+        let at = cx.now.instant + EPOCH_RETRY_AFTER * (1 << retries);
+        let is_in_time = retries < EPOCH_RETRIES_MAX && at < self.plan.deadline;
+        self.resend.is_pausing = matches!(self.stage, PutStage::Storing { .. })
+            && hoped.can_still_be_reached()
+            && is_in_time
+            && !is_planted(Planted::NewEpochFailsPut);
+        self.resend.is_pausing.then_some(at)
+    }
+
+    /// Sends the write again after the pause that [`Put::await_epoch`] has begun. Returns false if there is none.
+    pub(super) fn resend_in_epoch(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
+        if !core::mem::take(&mut self.resend.is_pausing) {
+            return false;
+        }
+        self.resend.retries += 1;
+        let places = core::mem::take(&mut self.resend.other_epoch);
+        self.send_again(places, ticket, cx);
+        true
+    }
+
+    /// Sends the write to the nodes in `places`, unless it has replied already.
+    pub(super) fn send_again(&mut self, places: ReplicaSet, ticket: Ticket, cx: &mut Context<'_>) {
+        let PutStage::Storing { object, .. } = &self.stage else { return };
+        self.plan.quorum.ask_again(places);
+        for place in places.places() {
+            if !push(&self.plan, place, (ticket, &self.key, object), cx) {
+                self.plan.quorum.record_failure(place);
+            }
+        }
+    }
+}
