@@ -52,8 +52,34 @@ pub const WRITES_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4 * 3;
 /// hanging disk from filling the memory. It allows four objects of the maximum size, or thousands of typical ones.
 pub const WRITE_BYTES_IN_FLIGHT_MAX: usize = 4 * OBJECT_BYTES_MAX;
 /// Maximum number of writes that keep waiting for the remaining replicas after replying to the client. Beyond this
-/// limit, a write ends as soon as it has replied.
+/// limit, a write ends as soon as it has replied. The windows keep a shard below it unless several peers are slow.
 pub const REPLIED_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4;
+/// The number of unanswered copies at which a peer shard's window closes. It covers a log batch that takes 25 ms at
+/// 40,000 writes a second.
+pub const WINDOW_COPIES: usize = 1024;
+/// The bytes of unanswered copies at which a peer shard's window closes: four values of the maximum size.
+pub const WINDOW_BYTES: usize = 4 * VALUE_BYTES_MAX;
+/// The number of unanswered copies at which a peer shard is left behind. Writes within [`FREE_WRITES_A_SECOND`] pass a
+/// closed window, and reach this number after a second without answers. It is below [`REPLIED_IN_FLIGHT_MAX`].
+pub const WINDOW_COPIES_MAX: usize = 3 * WINDOW_COPIES;
+/// How long a peer shard's window stays closed after it has refused a copy as busy.
+pub const WINDOW_BUSY_PAUSE: Duration = Duration::from_millis(20);
+/// A peer shard is left behind if it holds up writers for this long, without once catching up to half of its window.
+pub const WINDOW_CLOSED_MAX: Duration = Duration::from_secs(10);
+/// How long a peer shard stays left behind after the last copy that it did not get. It has this time to catch up.
+pub const LEFT_BEHIND_FOR: Duration = Duration::from_secs(10);
+/// The rate of a shard's writes that start although a replica's window is closed. It is five times a shard's share of
+/// a million requests a second on 15 nodes of 16 cores.
+pub const FREE_WRITES_A_SECOND: u32 = 2000;
+/// The number of writes that may use the free rate at once: those of a tenth of a second.
+pub const FREE_WRITES_BURST: u32 = FREE_WRITES_A_SECOND / 10;
+/// A write counts once more against the free rate for each this many bytes, so that large values are paced too.
+pub const FREE_WRITE_BYTES: usize = 4096;
+/// How often held writes are examined if no event arrives.
+pub const HELD_WRITES_POLL: Duration = Duration::from_millis(5);
+/// A peer shard counts as silent if it has sent nothing for this long after a copy was sent to it. A write whose
+/// quorum needs that peer is held, which loses nothing: its copy would wait behind the unanswered one.
+pub const PEER_SILENT_AFTER: Duration = Duration::from_millis(100);
 /// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// The first pause before a write is sent again to replicas that have answered in another epoch. It doubles each time.

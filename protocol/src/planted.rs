@@ -179,6 +179,16 @@ pub enum Planted {
     OverdueOutlivesLink,
     /// Planted bug: a put ends as unknown as soon as the replicas that it needs have answered in another epoch.
     NewEpochFailsPut,
+    /// Planted bug: no window ever closes, so writers go at the pace of the W-th replica.
+    NoFlowControl,
+    /// Planted bug: writers wait for a sick replica until they fail.
+    NoReplicaLeftBehind,
+    /// Planted bug: a replica that is left behind is not notified that it has missed copies.
+    LeftBehindWithoutNotice,
+    /// Planted bug: the unanswered copies of a closed link stay in the peer's window.
+    WindowOutlivesLink,
+    /// Planted bug: a node starts writes although the peers that their quorum needs are silent.
+    SilenceIgnored,
 }
 
 #[cfg(feature = "planted")]

@@ -14,6 +14,7 @@ use crate::coordinator;
 use crate::coordinator::clock_skew::ClockSkew;
 use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::durability::Durability;
+use crate::coordinator::flow::{self, Flow};
 use crate::coordinator::forward;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::key_inspection;
@@ -71,6 +72,7 @@ impl ShardCore {
             clock_skew: ClockSkew::default(),
             durability: Durability::new(boot.recovered),
             late: LateReplicas::default(),
+            flow: Flow::default(),
             arena: BytesMut::new(),
             loading: BTreeMap::new(),
             sharing: Sharing::default(),
@@ -127,6 +129,9 @@ impl ShardCore {
             Event::OverloadChanged { is_overloaded } => cx.state.is_overloaded = is_overloaded,
             Event::LinkChanged { peer, shards, is_up } => {
                 let is_news = cx.state.reach.change(peer, shards, is_up);
+                if is_news {
+                    cx.state.flow.windows.on_link(peer, is_up);
+                }
                 if is_news && !is_up {
                     cx.state.late.on_link_down(peer);
                     wake::link_down(peer, shards, operations, cx);
@@ -143,6 +148,7 @@ impl ShardCore {
                 let before = core::mem::replace(&mut cx.state.view, view);
                 cx.state.clock.pass(cx.state.view.sweeps.latest.time);
                 wake::view_changed(operations, cx);
+                cx.state.flow.unpark();
                 repair::view_changed(&before, operations, cx);
                 cx.state.repair.begun_before = operations.tickets().collect();
                 watch::restart_all(operations, cx);
@@ -201,14 +207,14 @@ impl ShardCore {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
         let feeds = self.state.feeds.next_deadline(self.state.is_stopping);
-        self.operations.earliest_wake().into_iter().chain(repair).chain(watches).chain(feeds).min()
+        self.next_wake().into_iter().chain(repair).chain(watches).chain(feeds).min()
     }
 
     /// Returns the earliest time at which a request must be woken, for example to hedge. Unlike the other deadlines in
     /// [`ShardCore::next_deadline`], this one must be met within a fraction of a millisecond.
     #[inline]
     pub fn next_wake(&self) -> Option<Instant> {
-        self.operations.earliest_wake()
+        self.operations.earliest_wake().into_iter().chain(self.state.flow.next_deadline()).min()
     }
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
@@ -219,6 +225,7 @@ impl ShardCore {
             }
         }
         self.operations.refresh_earliest();
+        flow::send_notices(cx);
         watch::end_waits(cx);
         feed::end_waits(&mut self.operations, cx);
         repair::proceed(&mut self.operations, cx);
@@ -233,6 +240,7 @@ impl ShardCore {
         Stats {
             feeds: self.state.feeds.requests() as u64,
             feed_lag_millis: self.state.feeds.lag_millis(),
+            copies_unanswered: self.state.flow.windows.copies() as u64,
             watches: watches as u64,
             watch_bytes: watch_bytes as u64,
             fingerprint_bytes: repair.fingerprints.bytes() as u64,
@@ -360,6 +368,7 @@ impl ShardCore {
 
 /// Finishes the current event by delivering the results that this shard's operations have queued for each other.
 fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
+    flow::finish_event(operations, cx);
     register::finish_event(operations, cx);
     while key_list::finish_event(operations, cx) {
         register::finish_event(operations, cx);
@@ -381,6 +390,7 @@ fn on_message(
     cx.state.clock_skew.on_clock(from.node, stamp.wall, cx.now);
     if makes_sense(from, &message, cx) {
         cx.state.late.on_received(from, &message, cx.now.instant);
+        cx.state.flow.windows.on_received(from, &message, cx.now.instant);
         deliver(from, stamp.epoch, (message, known), operations, cx);
     }
 }

@@ -54,6 +54,12 @@ pub struct Stats {
     pub busy: u64,
     /// Writes that had to wait for another write to the same key.
     pub writers_queued: u64,
+    /// Writes that flow control has held before they started.
+    pub writes_held: u64,
+    /// Copies that were not sent, because their replica was left behind.
+    pub copies_withheld: u64,
+    /// Gauge: copies of writes that peers have not answered yet.
+    pub copies_unanswered: u64,
     /// Messages from an older epoch that were refused.
     pub epoch_refused: u64,
     /// Writes from peers that were refused because their timestamps are too far ahead of this node's clock.

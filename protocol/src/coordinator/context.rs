@@ -12,6 +12,7 @@ use core::num::NonZeroU16;
 use super::Requester;
 use super::clock_skew::ClockSkew;
 use super::durability::{Durability, Waiter};
+use super::flow::Flow;
 use super::late_replicas::{LateRank, LateReplicas};
 use super::plan::Plan;
 use super::reach::Reach;
@@ -50,6 +51,7 @@ pub(crate) struct CoreState {
     pub(crate) clock_skew: ClockSkew,
     pub(crate) durability: Durability,
     pub(crate) late: LateReplicas,
+    pub(crate) flow: Flow,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
     /// The keys that are being loaded from the store for waiting writes. Maps a key's token to the ID of its load
@@ -112,11 +114,18 @@ impl Context<'_> {
     /// key. Returns false and sends nothing if that shard is unreachable.
     #[inline]
     pub(crate) fn send(&mut self, plan: &Plan, place: usize, message: PeerMessage) -> bool {
-        let node = plan.nodes(&self.state.view)[place];
-        let Some(to) = self.state.reach.owner(node, plan.group.vnode) else { return false };
+        let Some(to) = self.peer_at(plan, place) else { return false };
+        self.state.flow.windows.on_sent(to, &message, self.now.instant);
         self.state.late.on_sent(to, &message, self.now.instant);
         self.effects.push(Effect::Send { to, epoch: plan.epoch, message });
         true
+    }
+
+    /// The shard that owns the key on the node at index `place` of the plan's preference list. `None` if that shard is
+    /// unreachable, or if the node is this one.
+    #[inline]
+    pub(crate) fn peer_at(&self, plan: &Plan, place: usize) -> Option<PeerShard> {
+        self.state.reach.owner(plan.nodes(&self.state.view)[place], plan.group.vnode)
     }
 
     /// Returns the reachable node in `among` that is least late. Of equally late ones it prefers the local copy, and
@@ -130,8 +139,7 @@ impl Context<'_> {
             if best.is_some_and(|(rank, _)| rank == LateRank::IN_TIME) {
                 break;
             }
-            let node = plan.nodes(&state.view)[place];
-            let Some(peer) = state.reach.owner(node, plan.group.vnode) else { continue };
+            let Some(peer) = self.peer_at(plan, place) else { continue };
             let rank = state.late.rank_of(peer, now);
             if best.is_none_or(|(least, _)| rank < least) {
                 best = Some((rank, place));

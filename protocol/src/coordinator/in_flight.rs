@@ -8,6 +8,7 @@
 //! is answered.
 
 use super::context::Context;
+use super::flow::HeldWrite;
 use super::forward::Forward;
 use super::get::Get;
 use super::key_inspection::KeyInspection;
@@ -38,6 +39,8 @@ pub(crate) enum Operation {
     Get(Get),
     /// A put or delete that this shard coordinates.
     Put(Put),
+    /// A write that flow control has not started yet.
+    Held(Box<HeldWrite>),
     /// A put or delete that this shard has forwarded to another node to coordinate.
     Forward(Forward),
     ServeFetch(ServeFetch),
@@ -120,7 +123,8 @@ impl Operation {
             Operation::Register(register) => Some(&register.plan),
             Operation::Outstanding(change) => Some(change.plan()),
             Operation::WriteBack(write_back) => Some(&write_back.plan),
-            Operation::ServeFetch(_)
+            Operation::Held(_)
+            | Operation::ServeFetch(_)
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
             | Operation::WatchLoad(_)
@@ -153,6 +157,7 @@ impl Operation {
     fn write_bytes(&self) -> usize {
         match self {
             Operation::Put(put) => put.bytes(),
+            Operation::Held(held) => held.bytes(),
             Operation::Forward(forward) => forward.bytes(),
             Operation::Merge(merge) => merge.bytes(),
             Operation::Register(register) => register.bytes(),

@@ -3,12 +3,12 @@
 //! A replica may never receive a write. It may also refuse the write, because it is in another topology epoch, abstains
 //! from Paxos votes, or has no space. Only the coordinator knows this. So a write operation continues after its reply,
 //! until every replica has answered or the deadline passes. Then each replica that lacks the write is told from which
-//! node to fetch it.
+//! node to fetch it. A replica that [flow control](super::flow) has left behind gets one notice for many writes.
 
 use super::context::Context;
 use super::in_flight::{InFlight, Operation, Progress};
 use super::plan::Plan;
-use crate::node::NodeId;
+use crate::node::{NodeId, PeerShard};
 use crate::planted::{Planted, is_planted};
 use crate::repair::read_repair::Finding;
 use crate::ring::ObjectKey;
@@ -81,12 +81,15 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let has_own = own.filter(|place| quorum.has_answered(*place));
     let holder = has_own.or_else(|| (0..nodes.len()).find(|place| quorum.has_answered(*place))).or(own);
     let missed = quorum.replicas().places().filter(|place| !quorum.has_answered(*place));
-    let missed: Vec<NodeId> = missed.map(|place| nodes[place]).collect();
+    let missed: Vec<(NodeId, Option<PeerShard>)> =
+        missed.map(|place| (nodes[place], cx.peer_at(plan, place))).collect();
     let holder = holder.map(|place| nodes[place]);
     cx.state.stats.copies_missed += missed.len() as u64;
     let Some(holder) = holder else { return };
-    for behind in missed.into_iter().filter(|behind| *behind != holder) {
-        cx.state.repair.findings.push(Finding::There { key: key.clone(), behind, holder });
+    for (behind, peer) in missed.into_iter().filter(|(behind, _)| *behind != holder) {
+        if !peer.is_some_and(|peer| cx.state.flow.windows.owe_notice(peer, cx.now.instant)) {
+            cx.state.repair.findings.push(Finding::There { key: key.clone(), behind, holder });
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 pub(crate) mod clock_skew;
 pub(crate) mod context;
 pub(crate) mod durability;
+pub(crate) mod flow;
 pub(crate) mod forward;
 pub(crate) mod get;
 pub(crate) mod in_flight;
@@ -83,7 +84,7 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
     }
     match request {
         DataRequest::WatchGet { key, options } => begin_watch_get(origin, arrived, (key, options), operations, cx),
-        request => begin(Requester::Client(origin), arrived, request, operations, cx),
+        request => arrive(Requester::Client(origin), arrived, request, operations, cx),
     }
 }
 
@@ -144,7 +145,7 @@ pub(crate) fn forwarded_request(
             cx.refuse(requester, Refusal::DeadlinePassed);
         }
         DataRequest::Put { .. } | DataRequest::Delete { .. } => {
-            begin(requester, cx.now.instant, request, operations, cx);
+            arrive(requester, cx.now.instant, request, operations, cx);
         }
     }
 }
@@ -164,7 +165,9 @@ pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-fn begin(
+/// Starts a request that has just arrived. A write that this shard coordinates must pass flow control first.
+#[inline]
+fn arrive(
     requester: Requester,
     arrived: Instant,
     request: DataRequest,
@@ -175,6 +178,34 @@ fn begin(
         Ok(plan) => plan,
         Err(refusal) => return cx.refuse(requester, refusal),
     };
+    let is_paced = match request {
+        DataRequest::Put { .. } | DataRequest::Delete { .. } => plan.me.is_some(),
+        DataRequest::Change { .. } | DataRequest::Edit { .. } => true,
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => false,
+    };
+    if is_paced && !flow::is_free(&plan, cx) {
+        return flow::hold(requester, request, &plan, operations, cx);
+    }
+    dispatch(requester, request, plan, operations, cx);
+}
+
+/// Starts a request without flow control.
+fn begin(
+    requester: Requester,
+    arrived: Instant,
+    request: DataRequest,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    match admit(arrived, &request, operations, cx) {
+        Ok(plan) => dispatch(requester, request, plan, operations, cx),
+        Err(refusal) => cx.refuse(requester, refusal),
+    }
+}
+
+/// Passes a planned request to the module of its kind.
+#[inline]
+fn dispatch(requester: Requester, request: DataRequest, plan: Plan, operations: &mut InFlight, cx: &mut Context<'_>) {
     if requester.is_watcher() && plan.me.is_none() {
         return cx.refuse(requester, if plan.is_recovering { Refusal::Unreadable } else { Refusal::EpochTooOld });
     }

@@ -12,7 +12,8 @@
 //! Before the append the write has had no effect, and a refusal guarantees that. After the append, the write either
 //! gets W acknowledgements or has an unknown outcome. A delete is a put of a tombstone.
 //!
-//! A replica in another epoch does not count. If the quorum needs it, the write is sent to it again ([`resend`]).
+//! A replica in another epoch does not count, and one that flow control has left behind may get no copy. If the quorum
+//! needs such a replica, the write is sent to it later ([`resend`]).
 //!
 //! In a sloppy quorum one fallback node may stand in for each missing copy. A write that a fallback coordinates is
 //! reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply which
@@ -194,15 +195,23 @@ impl Put {
         let PutStage::Storing { object, lsn, .. } = &self.stage else { return Progress::Waits };
         let (me, lsn) = (self.plan.me.map(usize::from), *lsn);
         for place in self.plan.quorum.replicas().places().filter(|place| Some(*place) != me) {
-            if !push(&self.plan, place, (ticket, &self.key, object), cx) {
+            let peer = cx.peer_at(&self.plan, place);
+            if peer.is_some_and(|peer| cx.state.flow.windows.withholds(peer, cx.now.instant)) {
+                self.resend.withhold(place);
+                self.plan.quorum.record_failure(place);
+            } else if !push(&self.plan, place, (ticket, &self.key, object), cx) {
                 self.plan.quorum.record_failure(place);
             }
         }
-        if cx.await_durable(lsn, ticket) {
-            return self.durable(ticket, cx);
+        let progress = match cx.await_durable(lsn, ticket) {
+            true => self.durable(ticket, cx),
+            // The outcome may already be decided if this node holds no copy.
+            false => self.conclude(ticket, cx),
+        };
+        match progress {
+            Progress::Waits if self.resend.has_withheld() => Progress::WaitsUntil(self.next_wake(cx)),
+            progress => progress,
         }
-        // Check the outcome without waiting for the local disk. It may already be decided if this node holds no copy.
-        self.conclude(ticket, cx)
     }
 
     /// Sends the write to fallback nodes until the write quorum can be reached. It is sent to at least `more` fallback
@@ -219,13 +228,13 @@ impl Put {
         }
     }
 
-    /// Returns when the write's timer should fire next. That is after [`FALLBACK_AFTER`] if fallback nodes could
-    /// replace slow replicas, and at the latest at the write's deadline.
+    /// Returns when the write's timer should fire next. That is after [`FALLBACK_AFTER`] if fallback nodes or
+    /// replicas that are left behind could replace slow replicas, and at the latest at the write's deadline.
     fn next_wake(&self, cx: &Context<'_>) -> Instant {
         let replicas = usize::from(self.plan.quorum.replicas().count());
         let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(&cx.state.view).len();
         let soon = cx.now.instant + FALLBACK_AFTER;
-        if may_fall_back { soon.min(self.plan.deadline) } else { self.plan.deadline }
+        if may_fall_back || self.resend.has_withheld() { soon.min(self.plan.deadline) } else { self.plan.deadline }
     }
 
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
@@ -275,6 +284,7 @@ impl Put {
             }
             let is_storing = matches!(self.stage, PutStage::Storing { .. });
             if is_storing {
+                self.send_withheld(ticket, cx);
                 self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
             }
             return (Progress::Waits, if self.is_waiting() { self.next_wake(cx) } else { self.plan.deadline });
@@ -304,6 +314,9 @@ impl Put {
 
     /// Replies as soon as the outcome is certain, and ends when every replica has answered or failed.
     fn conclude(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        if !self.plan.quorum.can_still_be_reached() {
+            self.send_withheld(ticket, cx);
+        }
         if !self.plan.quorum.can_still_be_reached() {
             if let Some(at) = self.await_epoch(cx) {
                 return Progress::WaitsUntil(at);
@@ -338,6 +351,7 @@ impl Put {
 
     /// Asks the replicas that lack the write to fetch it.
     fn notify_missed(&self, cx: &mut Context<'_>) {
+        cx.state.stats.copies_withheld += u64::from(self.resend.withheld_count());
         missed::notify(&self.plan, &self.key, cx);
     }
 

@@ -9,7 +9,7 @@ use super::context::Context;
 use super::durability::Waiter;
 use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
-use super::{key_list, put, register, start_over};
+use super::{flow, key_list, put, register, start_over};
 use crate::event::DiskState;
 use crate::key_queue;
 use crate::node::PeerShard;
@@ -149,6 +149,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             operations.wake_at(ticket, next);
             progress
         }
+        Some(Operation::Held(_)) => return flow::woken(ticket, operations, cx),
         Some(Operation::Forward(forward)) => forward.woken(cx),
         // These operations time out when the disk is too slow to load the key or to sync their log record.
         Some(

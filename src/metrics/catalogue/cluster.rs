@@ -119,6 +119,21 @@ pub(super) const REPAIR: &[Family] = &[
         Shard(|s| s.stats.copies_missed),
     ),
     counter(
+        "rondo_writes_held_total",
+        "Writes that waited before they started, because a replica was slower than the writers or silent",
+        Shard(|s| s.stats.writes_held),
+    ),
+    counter(
+        "rondo_replica_writes_withheld_total",
+        "Replica writes that were not sent, because the replica was too slow to wait for; it catches up by repair",
+        Shard(|s| s.stats.copies_withheld),
+    ),
+    gauge(
+        "rondo_replica_writes_unanswered",
+        "Replica writes that were sent and have no answer yet",
+        Shard(|s| s.stats.copies_unanswered),
+    ),
+    counter(
         "rondo_replica_late_answers_total",
         "Replica responses that arrived after their request had completed",
         Shard(|s| s.stats.late_answers),

@@ -1,4 +1,5 @@
-//! Sends a write again to the replicas that have answered in another epoch.
+//! Sends a write to replicas that its quorum needs after all: those that have answered in another epoch, and those
+//! whose copy [flow control](crate::coordinator::flow) has withheld.
 //!
 //! A new epoch reaches the nodes one after the other. Meanwhile a coordinator and a replica may be in different epochs,
 //! and the replica's answer does not count. Either side learns of the newer epoch from the other's message, and adopts
@@ -19,6 +20,8 @@ pub(super) struct Resend {
     /// The nodes whose last answer came from another epoch.
     other_epoch: ReplicaSet,
     retries: u8,
+    /// The replicas that have got no copy, because they are left behind.
+    withheld: ReplicaSet,
     /// True while the write's timer is set for the next retry.
     is_pausing: bool,
 }
@@ -26,6 +29,18 @@ pub(super) struct Resend {
 impl Resend {
     pub(super) fn note_other_epoch(&mut self, place: usize) {
         self.other_epoch.set(place);
+    }
+
+    pub(super) fn withhold(&mut self, place: usize) {
+        self.withheld.set(place);
+    }
+
+    pub(super) fn has_withheld(&self) -> bool {
+        !self.withheld.is_empty()
+    }
+
+    pub(super) fn withheld_count(&self) -> u8 {
+        self.withheld.count()
     }
 }
 
@@ -55,8 +70,16 @@ impl Put {
         true
     }
 
+    /// Sends the withheld copies, because another replica has failed or is slow.
+    pub(super) fn send_withheld(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
+        if matches!(self.stage, PutStage::Storing { .. }) {
+            let places = core::mem::take(&mut self.resend.withheld);
+            self.send_again(places, ticket, cx);
+        }
+    }
+
     /// Sends the write to the nodes in `places`, unless it has replied already.
-    pub(super) fn send_again(&mut self, places: ReplicaSet, ticket: Ticket, cx: &mut Context<'_>) {
+    fn send_again(&mut self, places: ReplicaSet, ticket: Ticket, cx: &mut Context<'_>) {
         let PutStage::Storing { object, .. } = &self.stage else { return };
         self.plan.quorum.ask_again(places);
         for place in places.places() {

@@ -27,6 +27,7 @@ pub fn check(shard: &SimShard) -> Result<(), Violation> {
 pub fn check_quiet(shard: &SimShard) -> Result<(), Violation> {
     within("requests in flight when all is quiet", shard.core().in_flight(), 0, shard.place)?;
     within("requests of peers when all is quiet", shard.core().under_way(), 0, shard.place)?;
+    within("unanswered copies when all is quiet", shard.core().stats().copies_unanswered as usize, 0, shard.place)?;
     within("frames of clients that are not answered when all is quiet", shard.clients.calls(), 0, shard.place)?;
     within("client connections that it ended", shard.clients_ended() as usize, 0, shard.place)?;
     if !shard.is_drained() {
