@@ -96,6 +96,11 @@ pub const READ_DEADLINES_APART_MAX: Duration = Duration::from_millis(20);
 pub const WRITERS_PER_KEY_MAX: usize = 256;
 /// Maximum number of unanswered requests on one client connection. At the limit the node stops reading from it.
 pub const CONNECTION_IN_FLIGHT_MAX: usize = 1024;
+/// The number of requests in progress from which a shard refuses gets that it could not answer in time.
+pub const SHEDDING_IN_FLIGHT_MIN: u64 = 16;
+/// The highest latency of a get that counts for that decision. A stall of seconds thus refuses no get that has half a
+/// second left.
+pub const SHEDDING_LATENCY_MAX: Duration = Duration::from_millis(250);
 /// Longest timeout of a request.
 pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Timeout of a request that does not specify one.

@@ -189,6 +189,10 @@ pub enum Planted {
     WindowOutlivesLink,
     /// Planted bug: a node starts writes although the peers that their quorum needs are silent.
     SilenceIgnored,
+    /// Planted bug: an overloaded shard starts gets that it cannot answer in time.
+    NoShedding,
+    /// Planted bug: one connection may have a thousand slow gets in progress, ahead of all other connections.
+    NoFairShare,
 }
 
 #[cfg(feature = "planted")]

@@ -25,6 +25,7 @@ use crate::coordinator::reach::Reach;
 use crate::coordinator::register;
 use crate::coordinator::shard_clock::ShardClock;
 use crate::coordinator::sharing::Sharing;
+use crate::coordinator::shedding::Shedding;
 use crate::coordinator::wake;
 use crate::coordinator::write_back;
 use crate::effect::{Effect, Effects};
@@ -73,6 +74,7 @@ impl ShardCore {
             durability: Durability::new(boot.recovered),
             late: LateReplicas::default(),
             flow: Flow::default(),
+            shedding: Shedding::default(),
             arena: BytesMut::new(),
             loading: BTreeMap::new(),
             sharing: Sharing::default(),

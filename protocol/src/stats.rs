@@ -18,6 +18,8 @@ pub struct Stats {
     pub read_hedges: u64,
     /// Slow reads that skipped their hedged request to another replica, because too many reads had been hedged already.
     pub read_hedges_saved: u64,
+    /// Reads that an overloaded shard has refused, because it could not have answered them in time.
+    pub reads_shed: u64,
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     pub read_mismatches: u64,

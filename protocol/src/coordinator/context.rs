@@ -19,6 +19,7 @@ use super::reach::Reach;
 use super::replica_set::ReplicaSet;
 use super::shard_clock::ShardClock;
 use super::sharing::Sharing;
+use super::shedding::Shedding;
 use super::write_back::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::hot_keys::HotKeys;
@@ -52,6 +53,7 @@ pub(crate) struct CoreState {
     pub(crate) durability: Durability,
     pub(crate) late: LateReplicas,
     pub(crate) flow: Flow,
+    pub(crate) shedding: Shedding,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
     /// The keys that are being loaded from the store for waiting writes. Maps a key's token to the ID of its load

@@ -95,6 +95,10 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         cx.state.stats.reads_shared += 1;
         return get.joined.push(requester);
     }
+    if cx.state.shedding.refuses(plan.deadline - cx.now.instant, cx.state.stats.in_flight) {
+        cx.state.stats.reads_shed += 1;
+        return cx.refuse(requester, Refusal::Busy);
+    }
     let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);
     let wake =
         if may_hedge { plan.deadline.min(cx.now.instant + cx.state.late.hedging.delay()) } else { plan.deadline };
@@ -290,7 +294,9 @@ impl Get {
             return self.give_up(self.refusal, cx);
         }
         if self.plan.quorum.is_reached() && !self.whole.is_empty() && awaited_own.is_none() {
-            cx.state.late.hedging.note(cx.now.instant - self.begun);
+            let latency = cx.now.instant - self.begun;
+            cx.state.late.hedging.note(latency);
+            cx.state.shedding.note(latency);
             if self.hedge == Hedge::Sent && !self.plan.quorum.silent(self.silent).is_empty() {
                 cx.state.late.hedging.refund();
             }

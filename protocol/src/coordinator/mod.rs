@@ -24,6 +24,7 @@ pub(crate) mod register;
 pub(crate) mod replica_set;
 pub(crate) mod shard_clock;
 pub(crate) mod sharing;
+pub(crate) mod shedding;
 pub(crate) mod wake;
 pub(crate) mod write_back;
 

@@ -54,6 +54,11 @@ pub(super) const REQUESTS: &[Family] = &[
         Shard(|s| s.stats.read_hedges_saved),
     ),
     counter(
+        "rondo_reads_shed_total",
+        "Reads that were refused under overload, because their answer would have come after their timeout",
+        Shard(|s| s.stats.reads_shed),
+    ),
+    counter(
         "rondo_reads_shared_total",
         "Reads that shared the result of a concurrent read of the same key",
         Shard(|s| s.stats.reads_shared),

@@ -9,7 +9,7 @@ use rondo_protocol::wire::{ErrorCode, ErrorReply};
 
 use super::Connections;
 use super::binary::Reply;
-use super::connection::{Connection, ConnectionStage, Next};
+use super::connection::{Admission, Connection, ConnectionStage, Next};
 use super::limits::{
     BUFFERED_BYTES_MAX, CONNECTION_BYTES_MAX, ENDING_LIMIT, ENDING_LIMIT_AT_STOP, PRESSURE_BYTES, SPARE_BUFFERS_MAX,
     STALL_LIMIT, STALL_LIMIT_SHORT,
@@ -89,6 +89,11 @@ impl Connections {
         self.buffered >= PRESSURE_BYTES
     }
 
+    #[inline]
+    pub(super) fn admission(&self) -> Admission {
+        Admission { is_under_pressure: self.is_under_pressure(), gets_max: self.fair_share.gets_max() }
+    }
+
     /// Sends the reply to a command.
     pub(super) fn reply(&mut self, client: Ticket, request_id: u32, reply: &Reply<'_>, now: Instant) {
         self.send(client, now, |out| reply.encode(request_id, out));
@@ -123,7 +128,7 @@ impl Connections {
     /// True if `client` has commands ready to run although its connection is closed or closing. The caller must
     /// schedule such a connection itself, because no socket event will do so.
     pub(super) fn wants_detached_turn(&self, client: Ticket) -> bool {
-        let wants_turn = |connection: &Connection| connection.next_work(self.is_under_pressure()) == Next::Turn;
+        let wants_turn = |connection: &Connection| connection.next_work(self.admission()) == Next::Turn;
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))
     }
 

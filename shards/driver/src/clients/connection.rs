@@ -77,6 +77,19 @@ pub(super) struct Connection {
     pub(super) stage: ConnectionStage,
 }
 
+/// The limits of a connection that depend on the shard's other connections.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Admission {
+    /// True if the buffers of all connections together are nearly full.
+    pub(super) is_under_pressure: bool,
+    /// The connection's [fair share](super::fair_share) of gets in progress.
+    pub(super) gets_max: usize,
+}
+
+impl Admission {
+    const FREE: Admission = Admission { is_under_pressure: false, gets_max: usize::MAX };
+}
+
 /// The items of a batch that have not been started yet.
 #[derive(Debug)]
 pub(super) struct RestOfBatch {
@@ -118,12 +131,13 @@ impl Connection {
 
     /// True if the connection's limits on requests and bytes allow it to start another request.
     #[inline]
-    pub(super) fn has_room(&self, is_under_pressure: bool) -> bool {
+    pub(super) fn has_room(&self, admission: Admission) -> bool {
         // A partly started batch must be able to finish, however much memory it already holds.
         let request_bytes = if self.rest.is_some() { 0 } else { self.request_bytes };
         self.in_flight < CONNECTION_IN_FLIGHT_MAX
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
-            && (!is_under_pressure || self.outgoing.is_empty())
+            && self.gets < admission.gets_max
+            && (!admission.is_under_pressure || self.outgoing.is_empty())
     }
 
     /// True if replies can no longer reach the client, because the connection is ending or its socket is closed.
@@ -137,10 +151,10 @@ impl Connection {
         self.codec.demand().is_some_and(|demand| demand.has_work)
     }
 
-    pub(super) fn next(&self, is_under_pressure: bool) -> Next {
+    pub(super) fn next(&self, admission: Admission) -> Next {
         let is_done = || self.in_flight == 0 && self.outgoing.is_empty() && !self.has_work();
         let reads_ahead = || !self.outgoing.is_empty() && self.codec.demand().is_some_and(|demand| demand.reads_ahead);
-        match (self.stage, self.next_work(is_under_pressure)) {
+        match (self.stage, self.next_work(admission)) {
             (ConnectionStage::Gone, _) => Next::Nothing,
             (ConnectionStage::Ending { .. }, _) if self.outgoing.is_empty() => Next::Farewell,
             (ConnectionStage::Ending { .. }, _) => Next::Read,
@@ -153,7 +167,7 @@ impl Connection {
 
     /// Returns the event that the connection needs before it can process more requests. Ignores whether the connection
     /// is being closed.
-    pub(super) fn next_work(&self, is_under_pressure: bool) -> Next {
+    pub(super) fn next_work(&self, admission: Admission) -> Next {
         let wish = match self.codec.demand() {
             Some(demand) if self.rest.is_none() || demand.wish == Wish::UrgentTurn => demand.wish,
             Some(_) => Wish::Turn,
@@ -162,8 +176,8 @@ impl Connection {
         };
         match wish {
             Wish::UrgentTurn => Next::Turn,
-            Wish::Turn if self.has_room(is_under_pressure) => Next::Turn,
-            Wish::Input if self.has_room(is_under_pressure) => Next::Read,
+            Wish::Turn if self.has_room(admission) => Next::Turn,
+            Wish::Input if self.has_room(admission) => Next::Read,
             Wish::Turn | Wish::Input | Wish::Wait => Next::Room,
         }
     }
@@ -171,7 +185,7 @@ impl Connection {
     /// True if the client has left replies unread or a frame incomplete for longer than `limit`.
     pub(super) fn is_stalled(&self, now: Instant, limit: Duration) -> bool {
         let waits_for_client =
-            !self.outgoing.is_empty() || (!self.incoming.is_empty() && self.next(false) == Next::Read);
+            !self.outgoing.is_empty() || (!self.incoming.is_empty() && self.next(Admission::FREE) == Next::Read);
         waits_for_client && now - self.buffered_since > limit
     }
 

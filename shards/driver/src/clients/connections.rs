@@ -19,6 +19,7 @@ use super::binary::{BinaryGets, next_command};
 use super::calls::{Call, RequestKind};
 use super::codec::Codec;
 use super::connection::{Connection, ConnectionStage};
+use super::fair_share::FairShare;
 use super::limits::TURN_REQUESTS_MAX;
 use super::lone_gets::LoneGets;
 use super::lookahead::Lookahead;
@@ -62,6 +63,7 @@ pub(super) struct Connections {
     /// The bytes held by all requests in progress, and by the answers already collected for unfinished batches.
     pub(super) request_bytes: usize,
     pub(super) turn: TurnProgress,
+    pub(super) fair_share: FairShare,
     /// Threshold for slow requests: those that take at least this long are recorded in `slow`.
     pub(super) slow_after: Duration,
     pub(super) slow: SlowRequests,
@@ -107,6 +109,7 @@ impl Connections {
             buffered: 0,
             request_bytes: 0,
             turn: TurnProgress::default(),
+            fair_share: FairShare::default(),
             slow_after: Duration::MAX,
             slow: SlowRequests::default(),
             counters: ClientCounters::default(),
@@ -172,9 +175,9 @@ impl Connections {
             if let Some(asked) = self.begun.pop_front() {
                 return Some(asked);
             }
-            let is_under_pressure = self.is_under_pressure();
+            let admission = self.admission();
             let connection = self.all.get_mut(client)?;
-            connection.is_behind = self.turn.begun >= TURN_REQUESTS_MAX || !connection.has_room(is_under_pressure);
+            connection.is_behind = self.turn.begun >= TURN_REQUESTS_MAX || !connection.has_room(admission);
             if connection.is_behind {
                 return None;
             }

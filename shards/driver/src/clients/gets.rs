@@ -88,10 +88,10 @@ impl Connections {
         }
         let (mut taken, mut taken_bytes, mut answered, mut encoded) = (0, 0, 0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());
-        let (is_under_pressure, mut awaits_other_shard, mut is_cut) = (self.is_under_pressure(), false, false);
+        let (admission, mut awaits_other_shard, mut is_cut) = (self.admission(), false, false);
         for get in gets[..count].iter().flatten() {
             let Some(connection) = self.all.get_mut(client) else { break };
-            if !connection.has_room(is_under_pressure) || !codec.may_answer(get.key.token()) {
+            if !connection.has_room(admission) || !codec.may_answer(get.key.token()) {
                 break;
             }
             let mut room = BUFFERED_BYTES_MAX.saturating_sub(self.buffered);

@@ -35,6 +35,16 @@ pub const SLOW_REQUESTS_KEPT: usize = 5;
 /// Maximum number of frames and batch items that a connection may start before the event loop moves on to other
 /// connections. This many small gets take less than a millisecond.
 pub const TURN_REQUESTS_MAX: usize = 256;
+/// A get is slow for the fair share of connections if it takes this long from its start to its answer. Two such times
+/// are within the objective of 10 ms.
+pub const GET_SLOW_AFTER: Duration = Duration::from_millis(4);
+/// The number of gets in progress that a connection may always have. Batches of this size are already efficient.
+pub const GETS_SHARE_MIN: usize = 16;
+/// While no get is slow, the share of a connection grows by a sixteenth in this time: from its minimum to its maximum
+/// in 0.4 s.
+pub const SHARE_GROWS_EVERY: Duration = Duration::from_millis(5);
+/// How long after its last request a connection counts as active.
+pub const NEIGHBOUR_ACTIVE_FOR: Duration = Duration::from_secs(1);
 /// Initial estimate of a get's reply size in bytes, used until the connection has had a reply.
 pub const ANSWER_BYTES_FIRST: usize = 64 * 1024;
 /// Maximum size of a reply that is sent even under memory pressure. Such a reply fits the kernel's send buffer if the

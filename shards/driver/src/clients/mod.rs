@@ -25,6 +25,7 @@ mod calls;
 mod codec;
 mod connection;
 mod connections;
+mod fair_share;
 mod gets;
 mod greeting;
 mod held_replies;
@@ -139,7 +140,7 @@ impl Clients {
     /// Returns what the connection `client` is waiting for, such as more input or free capacity.
     pub fn next(&self, client: Ticket) -> Next {
         let Connections { all, .. } = &self.connections;
-        all.get(client).map_or(Next::Nothing, |connection| connection.next(self.connections.is_under_pressure()))
+        all.get(client).map_or(Next::Nothing, |connection| connection.next(self.connections.admission()))
     }
 
     /// Returns the buffer into which the next bytes from `client` should be read. Call [`Clients::take_received`]

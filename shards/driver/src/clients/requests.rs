@@ -157,6 +157,7 @@ impl Connections {
         if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
             connection.in_flight += 1;
             connection.gets += usize::from(call.asked == RequestKind::Get);
+            self.fair_share.on_request(client, call.arrived);
         }
         Destination { home: self.shard, call, item }.to_origin()
     }
@@ -194,6 +195,7 @@ impl Connections {
             connection.in_flight -= 1;
             if call.asked == RequestKind::Get {
                 connection.note_found(bytes);
+                self.fair_share.on_get(timings, now);
             }
         }
         let reply = if has_room { reply } else { busy() };

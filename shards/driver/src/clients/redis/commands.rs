@@ -65,8 +65,8 @@ impl RedisClient<'_> {
 
     /// True if the connection's limits allow it to start another request.
     pub(super) fn has_room(&mut self) -> bool {
-        let is_under_pressure = self.connections.is_under_pressure();
-        self.connection().has_room(is_under_pressure)
+        let admission = self.connections.admission();
+        self.connection().has_room(admission)
     }
 
     fn begin_next(&mut self, now: Now, own: &mut impl LocalReads) -> Progress {
