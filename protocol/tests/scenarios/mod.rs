@@ -36,8 +36,8 @@ fn play(lines: &[(usize, &str)]) -> Result<(), String> {
     stage.end()
 }
 
-#[test]
-fn every_scenario_goes_as_written() {
+/// Runs all scenarios. Returns their number, and a message for each one that fails.
+fn play_all() -> (usize, Vec<String>) {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios");
     let mut files: Vec<_> =
         std::fs::read_dir(folder).expect("the folder is there").flatten().map(|f| f.path()).collect();
@@ -55,6 +55,22 @@ fn every_scenario_goes_as_written() {
             }
         }
     }
+    (played, failures)
+}
+
+#[test]
+#[cfg(feature = "planted")]
+fn state_that_outlives_its_link_fails_a_scenario() {
+    use rondo_protocol::planted::{Planted, plant};
+    for bug in [Planted::OverdueOutlivesLink, Planted::WindowOutlivesLink] {
+        plant(Some(bug));
+        assert!(!play_all().1.is_empty(), "{bug:?} is not noticed");
+    }
+}
+
+#[test]
+fn every_scenario_goes_as_written() {
+    let (played, failures) = play_all();
     assert!(failures.is_empty(), "{} of {played} scenarios failed\n\n{}", failures.len(), failures.join("\n\n"));
     assert!(25 <= played, "only {played} scenarios were found");
 }

@@ -75,6 +75,7 @@ impl Names<'_> {
             },
             PeerMessage::Forwarded { reply, .. } => format!("forwarded {}", self.reply(reply)),
             PeerMessage::Stale { key, holder } => format!("stale {} {}", (self.key)(key.key()), (self.node)(*holder)),
+            PeerMessage::Missed => "missed".to_owned(),
             PeerMessage::HintsHeld { bytes, .. } => format!("hints-held {bytes}"),
             other => format!("{other:?}"),
         }

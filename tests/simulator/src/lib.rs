@@ -9,6 +9,7 @@
 //! - [`registers`] has clients of linearizable registers.
 //! - [`redis`] has clients that send pipelines, transactions and scripts.
 //! - [`checkers`] verify the clients' history against the guarantees.
+//! - [`objective`] measures latency and failures, with the [`costs`] of cores and disks.
 //! - [`gossip`] simulates only the gossip of up to a thousand members.
 //! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
@@ -24,6 +25,7 @@ mod catalogue;
 pub mod checkers;
 pub mod client;
 pub mod cluster;
+pub mod costs;
 pub mod coverage;
 pub mod disk;
 pub mod edits;
@@ -33,6 +35,7 @@ pub mod history;
 pub mod nemesis;
 pub mod network;
 pub mod node;
+pub mod objective;
 pub mod outbox;
 pub mod planted;
 pub mod profile;

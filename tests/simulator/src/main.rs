@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum};
 use mimalloc::MiMalloc;
 use rondo_simulator::coverage::Coverage;
 use rondo_simulator::gossip::GossipReport;
+use rondo_simulator::objective::{self, Event, Figures, Scale};
 use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
 use rondo_simulator::scenario::Scenario;
 use rondo_simulator::simulation::{self, Report};
@@ -69,6 +70,17 @@ enum Command {
         #[arg(long, default_value_t = 2)]
         jobs: usize,
     },
+    /// Measure latency and failures beside faults, and check them against the objective.
+    Objective {
+        /// The events to play; all by default.
+        events: Vec<Event>,
+        /// Simulate 4,000 requests a second for 3 s, instead of 62,500 for 20 s.
+        #[arg(long)]
+        quick: bool,
+        /// The random seed.
+        #[arg(long, default_value_t = 0)]
+        seed: u64,
+    },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
         /// The cluster sizes to measure, one after the other.
@@ -99,6 +111,10 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
         Command::Planted { only, seeds, jobs } => planted(only.as_deref(), seeds, jobs.max(1)),
+        Command::Objective { events, quick, seed } => {
+            let events = if events.is_empty() { Event::value_variants() } else { &events };
+            objective(events, if quick { Scale::QUICK } else { Scale::FULL }, seed)
+        }
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, trace } => scenarios(&files, trace),
     }
@@ -225,6 +241,21 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
         Hunt::Escaped { seeds } => format!("ESCAPED in {seeds} seeds"),
         Hunt::FalseAlarm { seed, violation } => format!("FALSE ALARM without the bug, seed {seed}: {violation}"),
     }
+}
+
+/// Prints the simulator's table of `docs/benchmarks.md`. Fails if an event misses the objective.
+fn objective(events: &[Event], scale: Scale, seed: u64) -> ExitCode {
+    println!("{}", Figures::HEAD);
+    let mut code = ExitCode::SUCCESS;
+    for event in events {
+        let (figures, report) = objective::run(*event, scale, seed);
+        println!("| {event:?} | {figures} |");
+        if let Some(violation) = report.violation {
+            println!("VIOLATION {violation}");
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
 }
 
 /// Prints the gossip table of `docs/benchmarks.md`. Fails if a row exceeds the limits.

@@ -11,6 +11,7 @@ use rondo_storage::planted::{self as storage, StorageBug};
 
 use crate::checkers::Violation;
 use crate::fault::FaultKind;
+use crate::objective::{self, Event, Scale};
 use crate::profile::{Profile, StepWeights};
 use crate::random::{Permille, Random};
 use crate::scenario::Scenario;
@@ -46,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 83] = [
+    pub const ALL: [Bug; 92] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -113,6 +114,15 @@ impl Bug {
         Bug::Protocol(ProtocolBug::CursorForgetsAbsent),
         Bug::Protocol(ProtocolBug::NoReset),
         Bug::Protocol(ProtocolBug::WatermarkNotDurable),
+        Bug::Protocol(ProtocolBug::NoHedge),
+        Bug::Protocol(ProtocolBug::OverdueAskedFirst),
+        Bug::Protocol(ProtocolBug::NewEpochFailsPut),
+        Bug::Protocol(ProtocolBug::NoFlowControl),
+        Bug::Protocol(ProtocolBug::NoReplicaLeftBehind),
+        Bug::Protocol(ProtocolBug::LeftBehindWithoutNotice),
+        Bug::Protocol(ProtocolBug::SilenceIgnored),
+        Bug::Protocol(ProtocolBug::NoShedding),
+        Bug::Protocol(ProtocolBug::NoFairShare),
         Bug::Storage(StorageBug::TornTailAccepted),
         Bug::Storage(StorageBug::SkipSync),
         Bug::Storage(StorageBug::RetryFailedSync),
@@ -420,7 +430,25 @@ impl Bug {
         }
     }
 
+    /// For bugs that cost time or availability: the event beside which the objective is missed.
+    fn event(self) -> Option<Event> {
+        let Bug::Protocol(bug) = self else { return None };
+        match bug {
+            ProtocolBug::NoHedge | ProtocolBug::OverdueAskedFirst => Some(Event::SlowDisk),
+            ProtocolBug::NewEpochFailsPut => Some(Event::Epochs),
+            ProtocolBug::NoFlowControl => Some(Event::BulkLoad),
+            ProtocolBug::NoReplicaLeftBehind | ProtocolBug::LeftBehindWithoutNotice => Some(Event::SickReplica),
+            ProtocolBug::SilenceIgnored => Some(Event::CutOff),
+            ProtocolBug::NoShedding => Some(Event::Overload),
+            ProtocolBug::NoFairShare => Some(Event::Flood),
+            _ => None,
+        }
+    }
+
     fn run(self, seed: u64) -> Report {
+        if let Some(event) = self.event() {
+            return objective::run(event, Scale::QUICK, seed).1;
+        }
         match self.story().map(Scenario::parse) {
             Some(Ok(story)) => story.play(seed, false),
             Some(Err(what)) => panic!("{}: {what}", self.name()),

@@ -48,6 +48,8 @@ pub struct Profile {
     pub is_cold: bool,
     /// Whether to check the verdict of `rondo status` before the faults are healed.
     pub checks_status: bool,
+    /// Whether cores and disks take time, so that latencies mean something: see [`crate::costs`].
+    pub has_costs: bool,
 }
 
 /// The latency and the fault rates of the network.
@@ -173,6 +175,7 @@ impl Profile {
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             checks_status: false,
+            has_costs: false,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -244,6 +247,7 @@ impl Profile {
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             checks_status: false,
+            has_costs: false,
         }
     }
 

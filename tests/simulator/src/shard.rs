@@ -84,7 +84,7 @@ pub struct Output {
     /// Commands for the links to other nodes, in order.
     pub words: Vec<LinkCommand>,
     /// Replies, to be routed to the shard of this node that has the connection.
-    pub replies: Vec<(Origin, DataReply)>,
+    pub replies: Vec<(Origin, DataReply, RequestTimings)>,
     /// Answers to the `CHANGES` requests of watchers.
     pub changes: Vec<(Origin, ChangesOutcome)>,
     /// Requests from this shard's clients, to be routed to the shard of this node that owns the key.
@@ -264,8 +264,13 @@ impl SimShard {
     }
 
     /// Delivers a reply to a client of this shard.
-    pub fn answer_client(&mut self, now: Now, origin: Origin, reply: DataReply, output: &mut Output) {
-        self.clients.answer(origin, reply, RequestTimings::at_once(now.instant), now.instant);
+    pub fn answer_client(
+        &mut self,
+        now: Now,
+        (origin, reply, timings): (Origin, DataReply, RequestTimings),
+        output: &mut Output,
+    ) {
+        self.clients.answer(origin, reply, timings, now.instant);
         self.go_on(now, output);
     }
 
@@ -374,7 +379,7 @@ impl SimShard {
     fn perform(&mut self, now: Now, effect: rondo_driver::Output, output: &mut Output) {
         use rondo_driver::Output as Driver;
         match effect {
-            Driver::Reply { origin, reply, .. } => output.replies.push((origin, reply)),
+            Driver::Reply { origin, reply, timings } => output.replies.push((origin, reply, timings)),
             Driver::Changes { origin, outcome } => output.changes.push((origin, outcome)),
             Driver::KeyInspected { .. } => output.broken = Some("a roll call that nobody asked for".to_owned()),
             Driver::Link(action) => self.perform_link(now, action),

@@ -3,5 +3,6 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod objective;
 mod seeds;
 mod stories;

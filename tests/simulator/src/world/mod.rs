@@ -9,6 +9,7 @@ mod calls;
 mod clients;
 mod feeds;
 mod lists;
+mod load;
 mod members;
 mod nodes;
 mod passing;
@@ -26,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::causality::Hlc;
+use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Origin;
@@ -38,6 +40,7 @@ use crate::checkers::Violation;
 use crate::checkers::dots::Dots;
 use crate::client::{SimClient, Target};
 use crate::cluster::Cluster;
+use crate::costs::Hardware;
 use crate::coverage::Coverage;
 use crate::disk::SimDisk;
 use crate::fault::{Fault, Seat};
@@ -54,6 +57,7 @@ use crate::workload::Workload;
 
 use calls::Heard;
 use lists::Lists;
+use load::{FIRST_PROGRAM, LoadStep, Program};
 use passing::Passing;
 use redis::{RedisEvent, RedisOccurrence, RedisWorld};
 pub use traffic::Connection;
@@ -70,7 +74,10 @@ pub struct World {
     pub(crate) trace: Trace,
     pub(crate) network: Network,
     pub(crate) nodes: Vec<Node>,
+    /// The hardware of each node. Empty unless the profile has costs.
+    pub(crate) hardware: Vec<Hardware>,
     pub(crate) clients: Vec<SimClient>,
+    programs: Vec<Program>,
     pub(crate) workload: Workload,
     pub(crate) history: History,
     pub(crate) dots: Dots,
@@ -146,6 +153,8 @@ pub(crate) enum Occurrence {
         waking: u64,
     },
     Redis(RedisOccurrence),
+    /// A step of the program with this index.
+    Load(usize, LoadStep),
     /// An event for the watcher with this index.
     Watch(usize, WatchOccurrence),
     /// The turn of a register client.
@@ -197,7 +206,7 @@ pub(crate) enum ShardEvent {
     /// A watcher's request for notifications.
     Changes(Box<ChangesRequest>),
     /// A reply for a connection that the shard has.
-    Reply(Origin, DataReply),
+    Reply(Origin, DataReply, RequestTimings),
 }
 
 impl World {
@@ -218,6 +227,8 @@ impl World {
             network: Network::new(nodes.len(), profile.network, random.fork()),
             workload: Workload::new(profile.workload, random.fork()),
             clients: (0..=profile.workload.clients).map(|_| SimClient::default()).collect(),
+            hardware: vec![Hardware::default(); if profile.has_costs { nodes.len() } else { 0 }],
+            programs: Vec::new(),
             cluster,
             schedule: Schedule::default(),
             trace: Trace::new(readable),
@@ -262,7 +273,7 @@ impl World {
         while self.violation.is_none() && !done(self) {
             let Some(occurrence) = self.schedule.next_until(limit) else { break };
             self.occurrences += 1;
-            if self.occurrences > OCCURRENCES_MAX {
+            if self.occurrences > OCCURRENCES_MAX && !self.profile.has_costs {
                 self.broken("limits", format!("more than {OCCURRENCES_MAX} things happened: the run goes in circles"));
                 break;
             }
@@ -287,6 +298,10 @@ impl World {
             Occurrence::ToServer { connection, seat, life, bytes } => {
                 self.arrive_at_server(connection, seat, life, &bytes)
             }
+            Occurrence::ToClient { client, target, connection, bytes } if FIRST_PROGRAM <= client => {
+                self.arrive_at_program(client - FIRST_PROGRAM, target.0, connection, bytes);
+            }
+            Occurrence::Load(program, step) => self.take_load_step(program, step),
             Occurrence::ToClient { client, target, connection, bytes } => {
                 self.arrive_at_client(client, target, connection, bytes);
             }

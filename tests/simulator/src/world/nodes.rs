@@ -31,6 +31,13 @@ const STORE_LIMITS: StoreLimits = StoreLimits {
 };
 /// A checkpoint after every few writes, and a cache for a few small objects.
 const COLD_STORE_LIMITS: StoreLimits = StoreLimits { cache_bytes_max: 4 * 1024, log_bytes_max: 1500, ..STORE_LIMITS };
+/// For runs with costs: no checkpoint unless one is ordered, and a cache that holds next to nothing.
+const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
+    memtable_bytes_max: 1 << 28,
+    cache_bytes_max: 1024,
+    log_bytes_max: 1 << 30,
+    pending_bytes_max: 1 << 24,
+};
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
@@ -183,7 +190,11 @@ impl World {
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
         let actor = node.begin_life(instant);
         let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains_key(&seat);
-        let store_limits = if self.profile.is_cold { COLD_STORE_LIMITS } else { STORE_LIMITS };
+        let store_limits = match &self.profile {
+            profile if profile.has_costs => COSTS_STORE_LIMITS,
+            profile if profile.is_cold => COLD_STORE_LIMITS,
+            _ => STORE_LIMITS,
+        };
         let recover = |shard: u16| {
             let place = usize::from(shard);
             let (unix_seconds, store, wal) = (0, store_limits, WAL_LIMITS);
@@ -246,7 +257,7 @@ impl World {
         let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
         let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], WAL_LIMITS);
         // Half of the shards count as busy and delay their replication messages. A restart swaps the halves.
-        let is_busy = (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
+        let is_busy = !self.profile.has_costs && (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
         shard.outbox.delay.note_load(if is_busy { 100 } else { 0 });
         if let NodeState::Recovering { ready, .. } = &mut node.state {
             ready[index] = Some(shard);

@@ -25,6 +25,7 @@ impl World {
         let (quickest, slowest) = self.profile.disk.latency;
         let is_late = self.profile.is_cold && self.faults_on && self.random.happens(LATE);
         let time = self.random.time(quickest, if is_late { LATE_MAX.max(slowest) } else { slowest });
+        let time = self.device_time(of).unwrap_or(time);
         self.schedule.after(time, Occurrence::Shard(of, ShardEvent::Read(id, pages)));
     }
 
@@ -35,7 +36,7 @@ impl World {
         }
         let mut bytes = pages.perform();
         drop(pages);
-        if self.random.happens(DAMAGED) {
+        if !self.profile.has_costs && self.random.happens(DAMAGED) {
             bytes = bytes.and_then(|bytes| self.damage(bytes));
         }
         self.coverage.device_reads += 1;
@@ -43,6 +44,10 @@ impl World {
             Ok(mut bytes) => driver.read_done(now, id, Ok(&mut bytes), out),
             Err(error) => driver.read_done(now, id, Err(error), out),
         });
+        // The check reads the whole store, which is too slow for a run with thousands of keys.
+        if self.profile.has_costs {
+            return;
+        }
         let node = &self.nodes[of.seat.0];
         let checked =
             node.shards().get(place).map(|shard| check_cache(shard.driver.store(), &node.sorted[place].content()));

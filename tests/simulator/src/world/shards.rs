@@ -11,6 +11,7 @@ use rondo_protocol::now::{Instant, Now};
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
 use crate::checkers::limits;
+use crate::costs::OPERATION_TIME;
 use crate::fault::{FaultKind, Seat};
 use crate::history::Key;
 use crate::node::NodeState;
@@ -52,6 +53,16 @@ impl World {
         if node.stalled[place] > self.schedule.now() {
             return self.schedule.at(node.stalled[place], Occurrence::Resume(of));
         }
+        // With costs, each event makes the core busy again.
+        if self.profile.has_costs {
+            let Some(event) = node.waiting[place].pop_front() else { return };
+            let has_more = !node.waiting[place].is_empty();
+            self.do_at_shard(of, event);
+            if has_more {
+                self.schedule.at(self.nodes[of.seat.0].stalled[place], Occurrence::Resume(of));
+            }
+            return;
+        }
         for event in core::mem::take(&mut node.waiting[place]) {
             self.do_at_shard(of, event);
         }
@@ -62,8 +73,8 @@ impl World {
             ShardEvent::Disk(operation) => self.disk_ended(of, operation),
             ShardEvent::Call(end, word) => self.on_message(of, end, word),
             ShardEvent::Client(connection) => self.serve(of, connection),
-            ShardEvent::Reply(origin, reply) => {
-                self.act(of, "reply", |shard, now, output| shard.answer_client(now, origin, reply, output));
+            ShardEvent::Reply(origin, reply, timings) => {
+                self.act(of, "reply", |shard, now, output| shard.answer_client(now, (origin, reply, timings), output));
             }
             ShardEvent::Redis(event) => self.serve_redis(of, event),
             ShardEvent::Kept => self.kept(of),
@@ -111,6 +122,10 @@ impl World {
         let Some(shard) = node.shards_mut().get_mut(usize::from(of.shard.0)) else { return };
         let (mut output, before) = (Output::default(), shard.core().actor());
         action(shard, now, &mut output);
+        if let Some(hardware) = self.hardware.get(of.seat.0) {
+            let busy_until = &mut node.stalled[usize::from(of.shard.0)];
+            *busy_until = (*busy_until).max(self.schedule.now()) + hardware.turn_time(&output);
+        }
         let counts = [
             of.seat.0 as u64,
             u64::from(of.shard.0),
@@ -166,7 +181,7 @@ impl World {
                 .after(time, Occurrence::Shard(ShardLife { shard: owner, ..of }, ShardEvent::Request(request)));
         }
         output.changes.into_iter().for_each(|(origin, outcome)| self.answer_changes(of.seat, origin, outcome));
-        for (origin, reply) in output.replies {
+        for (origin, reply, timings) in output.replies {
             if self.answer_list(origin, &reply)
                 || self.answer_register(origin, &reply)
                 || self.answer_watcher(of.seat, origin, &reply)
@@ -176,8 +191,10 @@ impl World {
             }
             let home = Destination::from_origin(origin).home;
             let time = if home == of.shard { Duration::ZERO } else { self.mesh_time() };
-            self.schedule
-                .after(time, Occurrence::Shard(ShardLife { shard: home, ..of }, ShardEvent::Reply(origin, reply)));
+            self.schedule.after(
+                time,
+                Occurrence::Shard(ShardLife { shard: home, ..of }, ShardEvent::Reply(origin, reply, timings)),
+            );
         }
         for (client, bytes) in output.told {
             if !self.reply_to_redis_client(of, client, &bytes) {
@@ -230,8 +247,14 @@ impl World {
     pub(super) fn plan_disk(&mut self, of: ShardLife) {
         let disk = &self.nodes[of.seat.0].disks[usize::from(of.shard.0)];
         for (operation, time) in disk.take_begun() {
+            let time = self.device_time(of).unwrap_or(time);
             self.schedule.after(time, Occurrence::Shard(of, ShardEvent::Disk(operation)));
         }
+    }
+
+    /// Queues a read or a log operation at the node's device, and returns its duration. `None` without costs.
+    pub(super) fn device_time(&mut self, of: ShardLife) -> Option<Duration> {
+        Some(self.hardware.get_mut(of.seat.0)?.device_time(OPERATION_TIME, self.schedule.now(), &mut self.random))
     }
 
     fn plan_tick(&mut self, of: ShardLife) {

@@ -135,7 +135,7 @@ impl World {
         let pieces = self.cut(bytes);
         let now = self.now();
         for piece in pieces {
-            let time = self.random.time(Duration::from_micros(20), Duration::from_millis(1));
+            let time = self.client_latency();
             let Some(connection) = self.nodes[of.seat.0].connections.get_mut(&number) else { return };
             connection.last_to_client = connection.last_to_client.max(now + time);
             let (client, target, arrival) = (connection.client, connection.target, connection.last_to_client);
@@ -152,7 +152,7 @@ impl World {
         mut last: Instant,
     ) -> Instant {
         for piece in self.cut(Bytes::from(bytes)) {
-            let time = self.random.time(Duration::from_micros(20), Duration::from_millis(1));
+            let time = self.client_latency();
             last = last.max(self.now() + time);
             self.schedule.at(last, Occurrence::ToServer { connection: number, seat, life, bytes: piece });
         }
@@ -173,7 +173,18 @@ impl World {
         broken.len() as u64
     }
 
+    fn client_latency(&mut self) -> Duration {
+        match self.profile.has_costs {
+            true => self.random.time(self.profile.network.latency.0, self.profile.network.latency.1),
+            false => self.random.time(Duration::from_micros(20), Duration::from_millis(1)),
+        }
+    }
+
     pub(super) fn cut(&mut self, mut rest: Bytes) -> Vec<Bytes> {
+        // Each piece would cost its shard a turn.
+        if self.profile.has_costs {
+            return vec![rest];
+        }
         let mut pieces = Vec::new();
         for _ in 1..self.random.between(1, PIECES_MAX) {
             if rest.len() > 1 {

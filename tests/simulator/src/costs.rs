@@ -1,0 +1,60 @@
+//! The time that cores and disks take, in runs that measure latency.
+//!
+//! In other runs an event takes no time, and a disk has no queue. Here each turn keeps its core busy, and each node has
+//! one device with a queue. A shard stands for one of a node's sixteen, so its device has a sixteenth of a disk's rate.
+//! The figures make a cold quorum get cost about 100 us of CPU over all nodes, as measured on real ones.
+
+use core::time::Duration;
+
+use rondo_protocol::now::Instant;
+
+use crate::random::Random;
+use crate::shard::Output;
+
+const MICRO: Duration = Duration::from_micros(1);
+/// The CPU time of a turn, and of each message, reply, device read and log record that it produces.
+const TURN_MICROS: usize = 6;
+const MESSAGE_MICROS: usize = 8;
+const REPLY_MICROS: usize = 6;
+const READ_MICROS: usize = 12;
+const APPEND_MICROS: usize = 6;
+/// The time for which a read or a log operation occupies the device: 25,000 operations a second.
+pub const OPERATION_TIME: Duration = Duration::from_micros(40);
+/// The latency of an operation beyond its time in the queue.
+const LATENCY_MICROS: (u32, u32) = (80, 300);
+
+/// The speed and the queue of one node's hardware.
+#[derive(Clone, Copy, Debug)]
+pub struct Hardware {
+    /// The factor by which the core is slower than the table says.
+    pub core_times: u32,
+    /// Extra latency of each operation of the device.
+    pub disk_delay: Duration,
+    /// When the device has worked off its queue.
+    device_free_at: Instant,
+}
+
+impl Default for Hardware {
+    fn default() -> Hardware {
+        Hardware { core_times: 1, disk_delay: Duration::ZERO, device_free_at: Instant(0) }
+    }
+}
+
+impl Hardware {
+    /// The CPU time of a turn with this output.
+    pub fn turn_time(&self, output: &Output) -> Duration {
+        let micros = TURN_MICROS
+            + MESSAGE_MICROS * output.words.len()
+            + REPLY_MICROS * output.replies.len()
+            + READ_MICROS * output.reads.len()
+            + APPEND_MICROS * output.appended.len();
+        MICRO * micros as u32 * self.core_times
+    }
+
+    /// Queues an operation that occupies the device for `occupied`, and returns the time until it ends.
+    pub fn device_time(&mut self, occupied: Duration, now: Instant, random: &mut Random) -> Duration {
+        self.device_free_at = self.device_free_at.max(now) + occupied;
+        let latency = random.time(MICRO * LATENCY_MICROS.0, MICRO * LATENCY_MICROS.1);
+        self.device_free_at - now + latency + self.disk_delay
+    }
+}

@@ -1,0 +1,109 @@
+//! The events beside which the objective must hold, and the faults that make each.
+
+use core::time::Duration;
+
+use super::{MILLI, Run};
+use crate::checkers::Violation;
+use crate::fault::{Fault, Seat};
+
+/// The node that an event hits.
+pub const FAULTY: Seat = Seat(2);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Event {
+    Steady,
+    /// Each core stalls for 15 ms, 3 % of the time.
+    Stalls,
+    /// One disk takes 30 ms longer for each operation.
+    SlowDisk,
+    /// One node hangs, and goes on.
+    Hang,
+    /// One node loses its power, and starts again.
+    Kill,
+    /// One node stops cleanly, and starts again.
+    Restart,
+    /// One node starts with an empty disk, and is filled.
+    Wipe,
+    /// A sixteenth node joins, and gets its part of the keys.
+    Join,
+    /// A new epoch begins ten times a second.
+    Epochs,
+    /// One node reaches its clients but no peer.
+    CutOff,
+    /// A second program has 3,000 gets in progress, on three nodes.
+    Flood,
+    /// A program puts as fast as it can, on three nodes of which one has a slower core.
+    BulkLoad,
+    /// A program puts faster than the disk of one of three nodes can sync.
+    SickReplica,
+    /// Gets come at twice the highest rate of three nodes, with a timeout of 200 ms.
+    Overload,
+}
+
+impl Event {
+    /// The number of nodes, and how many of them join later. Saturating 15 nodes would take minutes to simulate.
+    pub(super) fn nodes(self) -> (usize, usize) {
+        match self {
+            Event::Flood | Event::BulkLoad | Event::SickReplica | Event::Overload => (3, 0),
+            Event::Join => (16, 1),
+            _ => (15, 0),
+        }
+    }
+
+    /// How long after the fault a program may still send puts to the faulty node, which then fail.
+    pub(super) fn unnoticed_for(self) -> Option<Duration> {
+        match self {
+            Event::Hang | Event::Kill | Event::Wipe => Some(MILLI * 60),
+            // The node answers gets with its own copy at first, and stops starting puts after 100 ms of silence.
+            Event::CutOff => Some(MILLI * 150),
+            Event::SickReplica => Some(Duration::MAX),
+            _ => None,
+        }
+    }
+}
+
+impl Run {
+    /// Lets `event` happen, and runs the world for `time`. A fault that ends does so after two thirds of it.
+    pub(super) fn suffer(&mut self, event: Event, time: Duration) -> Result<(), Violation> {
+        let (world, nodes) = (&mut self.world, vec![FAULTY]);
+        let (now, lasts) = (world.now(), time * 2 / 3);
+        let mut faults = Vec::new();
+        match event {
+            Event::Steady | Event::Flood | Event::Overload => {}
+            Event::Stalls => {
+                for node in world.cluster.seats() {
+                    let stall = || Fault::Stall { node, shard: 0, time: MILLI * 15 };
+                    let count = time.as_millis() / 500;
+                    faults.extend((0..count).map(|_| (world.random.time(Duration::ZERO, time), stall())));
+                }
+            }
+            Event::SlowDisk => world.hardware[FAULTY.0].disk_delay = MILLI * 30,
+            Event::Hang => faults.push((Duration::ZERO, Fault::Stall { node: FAULTY, shard: 0, time: lasts })),
+            Event::Kill => {
+                faults
+                    .extend([(Duration::ZERO, Fault::Crash { nodes: nodes.clone() }), (lasts, Fault::Start { nodes })]);
+            }
+            Event::Restart => {
+                faults
+                    .extend([(Duration::ZERO, Fault::Stop { nodes: nodes.clone() }), (lasts, Fault::Start { nodes })]);
+            }
+            Event::Wipe => {
+                faults.extend([(Duration::ZERO, Fault::LoseDisk { node: FAULTY }), (time / 5, Fault::Start { nodes })]);
+            }
+            Event::Join => {
+                faults.extend([(Duration::ZERO, Fault::Join { node: Seat(15) }), (time / 3, Fault::Rebalance)]);
+            }
+            Event::Epochs => {
+                faults.extend((0..time.as_millis() as u32 / 100).map(|step| (MILLI * 100 * step, Fault::NewView)))
+            }
+            Event::CutOff => {
+                let right = world.cluster.seats().filter(|seat| *seat != FAULTY).collect();
+                faults.extend([(Duration::ZERO, Fault::Partition { left: nodes, right }), (lasts, Fault::Mend)]);
+            }
+            Event::BulkLoad => world.hardware[FAULTY.0].core_times = 3,
+            Event::SickReplica => world.hardware[FAULTY.0].disk_delay = MILLI * 200,
+        }
+        faults.into_iter().for_each(|(after, fault)| world.plan_fault(now + after, fault));
+        world.run(time, |_| false)
+    }
+}

@@ -1,0 +1,171 @@
+//! Checks the latency objective: P99 below 10 ms and no failed request, beside each [`Event`].
+//!
+//! Shards with the same index share their keys with no other shards. So 15 nodes of one shard stand for a cluster of
+//! 15 nodes with 16 shards each, and 62,500 requests a second for its million. Cores and disks take time
+//! ([`crate::costs`]), every get reads from the device, and programs follow the rules of the real client.
+
+mod events;
+mod figures;
+mod load;
+
+use core::time::Duration;
+
+use rondo_protocol::now::Instant;
+
+use crate::checkers::Violation;
+use crate::costs::Hardware;
+use crate::fault::Fault;
+use crate::profile::Profile;
+use crate::random::Permille;
+use crate::shard::SimShard;
+use crate::simulation::{self, Report};
+use crate::world::World;
+pub use events::Event;
+use events::FAULTY;
+pub use figures::{Ending, Figures, Sample};
+use load::{COLD_KEYS, new_key};
+pub use load::{Load, Pace};
+
+const MILLI: Duration = Duration::from_millis(1);
+const P99_MAX: Duration = Duration::from_millis(10);
+const GET_MAX: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The time in which a program connects, and in which it learns the usual latency before an event.
+const WARM_UP: Duration = Duration::from_millis(200);
+/// The time in which nodes get in sync after their start, and after a load.
+const IN_SYNC_WITHIN: Duration = Duration::from_secs(10);
+/// The least share of the highest rate that an overloaded cluster answers in time, in percent.
+const TIMELY_PERCENT_MIN: usize = 85;
+
+/// The size of a run on 15 nodes. Runs on three nodes have one size.
+#[derive(Clone, Copy, Debug)]
+pub struct Scale {
+    /// Requests a second.
+    pub rate: u32,
+    pub time: Duration,
+}
+
+impl Scale {
+    /// The share of one shard index in a million requests a second.
+    pub const FULL: Scale = Scale { rate: 62_500, time: Duration::from_secs(20) };
+    /// Long enough for a hung node to be declared down, and short enough for every test run.
+    pub const QUICK: Scale = Scale { rate: 4000, time: Duration::from_secs(3) };
+}
+
+struct Run {
+    world: World,
+    figures: Figures,
+}
+
+/// Plays `event`. The report has a violation of the checker `objective` if the figures miss their goal.
+pub fn run(event: Event, scale: Scale, seed: u64) -> (Figures, Report) {
+    let (nodes, joining) = event.nodes();
+    let mut profile = Profile { joining, racks: 3, vnode_bits: 6, has_costs: true, ..Profile::calm(nodes, 1) };
+    profile.network.latency = (MILLI / 20, MILLI / 5);
+    let mut run = Run { world: World::new(profile, seed, false), figures: Figures::default() };
+    let verdict = run.prepare().and_then(|()| match event {
+        Event::BulkLoad | Event::SickReplica => run.load_keys(event),
+        Event::Overload => run.overload(),
+        Event::Flood => run.serve_mix(event, Scale { rate: 2000, time: Duration::from_secs(1) }),
+        _ => run.serve_mix(event, scale),
+    });
+    (run.figures, simulation::report(run.world, verdict, Vec::new()))
+}
+
+impl Run {
+    /// Starts the cluster, and writes the cold keys to its sorted runs.
+    fn prepare(&mut self) -> Result<(), Violation> {
+        self.world.begin();
+        self.world.run(MILLI * 500, |_| false)?;
+        self.await_in_sync()?;
+        let pace = Pace::Rate(10 * COLD_KEYS as u32);
+        self.start(Load { pace, puts: Permille(1000), timeout: TIMEOUT, writes_cold_keys: true }, MILLI * 120);
+        self.world.run(WARM_UP * 2, |_| false)?;
+        self.world.plan_fault(self.world.now(), Fault::Checkpoint { nodes: self.world.cluster.members() });
+        self.world.run(WARM_UP, |_| false)
+    }
+
+    /// Runs nine gets to one put beside `event`.
+    fn serve_mix(&mut self, event: Event, scale: Scale) -> Result<(), Violation> {
+        let load =
+            Load { pace: Pace::Rate(scale.rate), puts: Permille(100), timeout: TIMEOUT, writes_cold_keys: false };
+        let program = self.start(load, WARM_UP + scale.time);
+        if event == Event::Flood {
+            self.start(Load { pace: Pace::Depth(3000), puts: Permille(0), ..load }, WARM_UP + scale.time);
+        }
+        self.world.run(WARM_UP * 2, |_| false)?;
+        self.measure(program, event, scale.time)?;
+        let Figures { failed, get_p99, get_max, put_p99, .. } = self.figures;
+        self.require(failed == 0, "requests have failed")?;
+        self.require(get_p99.max(put_p99) < P99_MAX, "a P99 is 10 ms or more")?;
+        self.require(get_max < GET_MAX, "a get has waited for 200 ms")
+    }
+
+    /// Writes new keys beside a replica that is slower than the others.
+    fn load_keys(&mut self, event: Event) -> Result<(), Violation> {
+        let pace = if event == Event::BulkLoad { Pace::Depth(512) } else { Pace::Rate(10_000) };
+        let time = MILLI * 1500;
+        let program = self.start(Load { pace, puts: Permille(1000), timeout: TIMEOUT, writes_cold_keys: false }, time);
+        self.world.run(WARM_UP, |_| false)?;
+        self.measure(program, event, time)?;
+        self.require(self.figures.failed == 0, "puts have failed")?;
+        let missed: u64 = self.world.shards().map(|shard| shard.core().stats().copies_missed).sum();
+        self.require(missed == 0 || event == Event::SickReplica, &format!("healthy replicas missed {missed} copies"))?;
+        self.world.hardware.fill(Hardware::default());
+        self.world.run(WARM_UP, |_| false)?;
+        self.await_in_sync()?;
+        let samples = self.world.samples(program).into_iter().enumerate();
+        let written = samples.filter(|(_, sample)| matches!(sample.ending, Ending::Done(_)));
+        let faulty = &mut self.world.nodes[FAULTY.0].shards_mut()[0];
+        let lacking = written.filter(|(number, _)| faulty.copy_of(&new_key(*number)).is_none()).count();
+        self.require(lacking == 0, &format!("{FAULTY} is said to be in sync and lacks {lacking} keys"))
+    }
+
+    /// Finds the highest rate of gets, and then sends twice as many.
+    fn overload(&mut self) -> Result<(), Violation> {
+        let (probe, time) = (MILLI * 200, MILLI * 500);
+        let load = Load { pace: Pace::Depth(96), puts: Permille(0), timeout: MILLI * 200, writes_cold_keys: false };
+        let program = self.start(load, probe);
+        self.world.run(WARM_UP * 2 + probe, |_| false)?;
+        let highest = Figures::of(&self.world.samples(program), |_| false).done as f64 / probe.as_secs_f64();
+        // Each of eight programs may fill its connections, so the queue at the nodes exceeds the timeout.
+        let load = Load { pace: Pace::Rate((2.0 * highest / 8.0) as u32), ..load };
+        let programs: Vec<usize> = (0..8).map(|_| self.start(load, time * 2)).collect();
+        self.world.run(WARM_UP + time, |_| false)?;
+        let from = self.world.now();
+        self.world.run(time + load.timeout, |_| false)?;
+        let samples = programs.into_iter().flat_map(|program| self.world.samples(program));
+        self.figures = Figures::of(&samples.filter(|sample| from <= sample.begun).collect::<Vec<_>>(), |_| false);
+        let percent = (100.0 * self.figures.done as f64 / time.as_secs_f64() / highest) as usize;
+        self.require(TIMELY_PERCENT_MIN <= percent, &format!("timely replies are {percent} % of the highest rate"))
+    }
+
+    /// Starts a program that connects now, and sends for `time` after [`WARM_UP`].
+    fn start(&mut self, load: Load, time: Duration) -> usize {
+        let from = self.world.now() + WARM_UP;
+        self.world.start_program(load, from, from + time)
+    }
+
+    /// Lets `event` happen for `time`, and takes the figures of the requests that `program` begins from now on.
+    fn measure(&mut self, program: usize, event: Event, time: Duration) -> Result<(), Violation> {
+        let from = self.world.now();
+        self.suffer(event, time)?;
+        self.world.run(TIMEOUT, |_| false)?;
+        let noticed: Option<Instant> = event.unnoticed_for().map(|time| from + time);
+        let is_lost = |put: &Sample| put.node == Some(FAULTY) && noticed.is_some_and(|noticed| put.begun < noticed);
+        let mut samples = self.world.samples(program);
+        samples.retain(|sample| from <= sample.begun);
+        self.figures = Figures::of(&samples, is_lost);
+        self.require(1000 < self.figures.done, "next to nothing was answered")
+    }
+
+    fn await_in_sync(&mut self) -> Result<(), Violation> {
+        let is_in_sync = |world: &World| world.shards().all(SimShard::is_in_sync);
+        self.world.run(IN_SYNC_WITHIN, is_in_sync)?;
+        self.require(is_in_sync(&self.world), "the nodes are not in sync after 10 s")
+    }
+
+    fn require(&self, holds: bool, otherwise: &str) -> Result<(), Violation> {
+        if holds { Ok(()) } else { Err(Violation::new("objective", format!("{otherwise}: {:?}", self.figures))) }
+    }
+}

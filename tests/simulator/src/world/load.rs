@@ -1,0 +1,253 @@
+//! Programs that put a load on the cluster: many requests at once, routed and hedged by the rules of the real client.
+//!
+//! A program has one connection to each node. It sends a request to the least late replica of the key, hedges a get,
+//! and sends a request to another replica after a refusal. It never sends a put twice unless the first had no effect.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use rondo_client::Error;
+use rondo_client::session::{Answer, Session};
+use rondo_protocol::lateness::{Awaited, HedgePolicy, Lateness};
+use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
+use rondo_protocol::node::ShardIndex;
+use rondo_protocol::now::Instant;
+use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::wire::reply::Refusal;
+use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+
+use super::{Occurrence, World};
+use crate::fault::Seat;
+use crate::objective::{Ending, Load, Pace, Sample};
+
+/// The client number of the first program. The clients of the workload have lower ones.
+pub(super) const FIRST_PROGRAM: usize = 1000;
+/// The pause before a program connects to a node again, and before it repeats a request that all replicas have refused.
+const AGAIN_AFTER: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub(crate) struct Program {
+    load: Load,
+    until: Instant,
+    links: BTreeMap<Seat, Link>,
+    hedging: HedgePolicy,
+    requests: Vec<Request>,
+    /// The requests for which no connection has had capacity.
+    backlog: VecDeque<usize>,
+}
+
+#[derive(Debug)]
+struct Link {
+    connection: u64,
+    life: u64,
+    /// The tag is the index of the request.
+    session: Session<usize>,
+    last_to_server: Instant,
+    lateness: Lateness,
+}
+
+#[derive(Debug)]
+struct Request {
+    key: ObjectKey,
+    sample: Sample,
+    /// The nodes that were asked, in order.
+    asked: Vec<Seat>,
+    /// The number of nodes that have not answered.
+    open: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LoadStep {
+    Connect,
+    /// The next request of the schedule is due.
+    Begin,
+    Hedge(usize),
+    Repeat(usize),
+}
+
+impl World {
+    /// Starts a program that connects, and from `from` to `until` sends the requests of `load`. Returns its index.
+    pub(crate) fn start_program(&mut self, load: Load, from: Instant, until: Instant) -> usize {
+        let (index, hedging) = (self.programs.len(), HedgePolicy::for_client());
+        let (links, requests, backlog) = Default::default();
+        self.programs.push(Program { load, until, links, hedging, requests, backlog });
+        self.schedule.after(Duration::ZERO, Occurrence::Load(index, LoadStep::Connect));
+        let at_once = match load.pace {
+            Pace::Rate(_) => 1,
+            Pace::Depth(depth) => depth,
+        };
+        (0..at_once).for_each(|_| self.schedule.at(from, Occurrence::Load(index, LoadStep::Begin)));
+        index
+    }
+
+    /// What has become of each request of a program.
+    pub(crate) fn samples(&self, program: usize) -> Vec<Sample> {
+        self.programs[program].requests.iter().map(|request| request.sample).collect()
+    }
+
+    pub(super) fn take_load_step(&mut self, index: usize, step: LoadStep) {
+        match step {
+            LoadStep::Connect => self.connect_program(index),
+            LoadStep::Begin => self.begin_request(index),
+            LoadStep::Hedge(request) => self.hedge(index, request),
+            LoadStep::Repeat(request) => {
+                self.programs[index].requests[request].asked.clear();
+                self.send_or_queue(index, request);
+            }
+        }
+    }
+
+    fn connect_program(&mut self, index: usize) {
+        for seat in self.cluster.seats() {
+            if self.programs[index].links.contains_key(&seat) {
+                continue;
+            }
+            let Some((connection, life)) = self.connect(FIRST_PROGRAM + index, (seat, 0)) else { continue };
+            let mut hello = Vec::new();
+            let session = Session::open(CONNECTION_IN_FLIGHT_MAX, Some(ShardIndex(0)), "load", &mut hello);
+            let last_to_server = self.send_to_server((connection, seat, life), hello, self.now());
+            let link = Link { connection, life, session, last_to_server, lateness: Lateness::default() };
+            self.programs[index].links.insert(seat, link);
+        }
+        if self.now() < self.programs[index].until {
+            self.schedule.after(AGAIN_AFTER, Occurrence::Load(index, LoadStep::Connect));
+        }
+    }
+
+    fn begin_request(&mut self, index: usize) {
+        let (now, program) = (self.schedule.now(), &mut self.programs[index]);
+        if program.until <= now {
+            return;
+        }
+        let (load, request) = (program.load, program.requests.len());
+        let is_put = self.random.happens(load.puts);
+        let key = load.key(is_put, request, &mut self.random);
+        let sample = Sample { is_put, begun: now, node: None, ending: Ending::Unanswered };
+        program.requests.push(Request { key, sample, asked: Vec::new(), open: 0 });
+        if let Pace::Rate(rate) = load.pace {
+            let gap = self.random.time(Duration::ZERO, Duration::from_secs(2) / rate);
+            self.schedule.after(gap, Occurrence::Load(index, LoadStep::Begin));
+        }
+        self.send_or_queue(index, request);
+    }
+
+    fn send_or_queue(&mut self, index: usize, request: usize) {
+        if !self.programs[index].backlog.is_empty() || !self.send_request(index, request) {
+            self.programs[index].backlog.push_back(request);
+        }
+    }
+
+    /// Sends a request to the least late replica that it has not asked. Returns false if none has capacity.
+    fn send_request(&mut self, index: usize, number: usize) -> bool {
+        let (now, program) = (self.schedule.now(), &mut self.programs[index]);
+        let (request, delay) = (&mut program.requests[number], program.hedging.delay());
+        let lateness = |seat: Seat| {
+            let link = program.links.get(&seat).filter(|link| link.session.has_room())?;
+            Some((link.lateness.overdue_by(now, delay), seat))
+        };
+        let replicas = self.cluster.replicas_of(&request.key).into_iter().filter(|seat| !request.asked.contains(seat));
+        let Some((_, seat)) = replicas.filter_map(lateness).min_by_key(|(overdue, _)| *overdue) else { return false };
+        let (key, options) = (request.key.clone(), RequestOptions::default());
+        let data = match request.sample.is_put {
+            true => DataRequest::Put { key, options, context: Bytes::new(), value: Bytes::from_static(b"value") },
+            false => DataRequest::Get { key, options },
+        };
+        let (link, mut bytes) = (program.links.get_mut(&seat).expect("it was chosen"), Vec::new());
+        let until = request.sample.begun + program.load.timeout;
+        link.session.request(&data, until, number, &mut bytes).expect("the session has capacity");
+        link.lateness.on_request(request.awaited(), now);
+        request.asked.push(seat);
+        (request.open, request.sample.node) = (request.open + 1, Some(seat));
+        if !request.sample.is_put && request.open == 1 {
+            self.schedule.after(delay, Occurrence::Load(index, LoadStep::Hedge(number)));
+        }
+        let (to, last) = ((link.connection, seat, link.life), link.last_to_server);
+        let last = self.send_to_server(to, bytes, last);
+        self.programs[index].links.entry(seat).and_modify(|link| link.last_to_server = last);
+        true
+    }
+
+    fn hedge(&mut self, index: usize, number: usize) {
+        let (now, program) = (self.schedule.now(), &mut self.programs[index]);
+        let Request { sample, open, .. } = program.requests[number];
+        let waited = now - sample.begun;
+        if sample.ending != Ending::Unanswered || open != 1 || program.load.timeout <= waited {
+            return;
+        }
+        if program.hedging.spend() {
+            self.send_request(index, number);
+        } else {
+            self.schedule.after(waited, Occurrence::Load(index, LoadStep::Hedge(number)));
+        }
+    }
+
+    /// Delivers a node's bytes to a program. `None` means that the connection broke.
+    pub(super) fn arrive_at_program(&mut self, index: usize, seat: Seat, connection: u64, bytes: Option<Bytes>) {
+        let (now, links) = (self.schedule.now(), &mut self.programs[index].links);
+        let Some(link) = links.get_mut(&seat).filter(|link| link.connection == connection) else { return };
+        let mut answers = Vec::new();
+        let mut is_broken = bytes.is_none();
+        link.session.receive(&bytes.unwrap_or_default());
+        while let Some(completed) = link.session.next_completed(now).inspect_err(|_| is_broken = true).ok().flatten() {
+            answers.push((completed.tag, Some(completed.answer)));
+        }
+        if is_broken {
+            answers.extend(link.session.close().into_iter().map(|request| (request, None)));
+            links.remove(&seat);
+        }
+        answers.into_iter().for_each(|(request, answer)| self.on_answer(index, request, seat, answer));
+        while let Some(&request) = self.programs[index].backlog.front() {
+            let program = &self.programs[index];
+            let is_over = program.requests[request].sample.begun + program.load.timeout <= now;
+            if !is_over && !self.send_request(index, request) {
+                break;
+            }
+            self.programs[index].backlog.pop_front();
+        }
+    }
+
+    fn on_answer(&mut self, index: usize, number: usize, seat: Seat, answer: Option<Answer>) {
+        let (now, program) = (self.schedule.now(), &mut self.programs[index]);
+        let request = &mut program.requests[number];
+        program.links.get_mut(&seat).into_iter().for_each(|link| link.lateness.on_answer(request.awaited()));
+        request.open -= 1;
+        if request.sample.ending != Ending::Unanswered {
+            return;
+        }
+        let latency = now - request.sample.begun;
+        let may_repeat = match &answer {
+            Some(Answer::Data(Err(Error::Refused { refusal, .. }))) => {
+                !matches!(refusal, Refusal::Busy | Refusal::DeadlinePassed)
+            }
+            Some(_) | None => !request.sample.is_put,
+        };
+        request.sample.ending = match answer {
+            Some(Answer::Data(Ok(_))) if latency <= program.load.timeout => Ending::Done(latency),
+            _ if program.load.timeout < latency => Ending::Failed,
+            _ if 0 < request.open => return,
+            _ if may_repeat => {
+                if !self.send_request(index, number) {
+                    self.schedule.after(AGAIN_AFTER, Occurrence::Load(index, LoadStep::Repeat(number)));
+                }
+                return;
+            }
+            _ => Ending::Failed,
+        };
+        if !request.sample.is_put && request.sample.ending != Ending::Failed {
+            program.hedging.note(latency);
+            if 0 < request.open && request.asked.last() == Some(&seat) {
+                program.hedging.refund();
+            }
+        }
+        if matches!(program.load.pace, Pace::Depth(_)) {
+            self.schedule.after(Duration::ZERO, Occurrence::Load(index, LoadStep::Begin));
+        }
+    }
+}
+
+impl Request {
+    fn awaited(&self) -> Awaited {
+        if self.sample.is_put { Awaited::Write } else { Awaited::Get }
+    }
+}
