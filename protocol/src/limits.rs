@@ -83,10 +83,10 @@ pub const PEER_SILENT_AFTER: Duration = Duration::from_millis(100);
 /// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// The first pause before a write is sent again to replicas that have answered in another epoch. It doubles each time.
-pub const EPOCH_RETRY_AFTER: Duration = Duration::from_millis(4);
+pub const EPOCH_RETRY_AFTER: Duration = Duration::from_millis(2);
 /// How often a write is sent again to replicas that answer in another epoch. The pauses add up to one second, in which
 /// a node that has heard of a new epoch fetches it and saves it on its disk.
-pub const EPOCH_RETRIES_MAX: u8 = 8;
+pub const EPOCH_RETRIES_MAX: u8 = 9;
 /// Timeout of an inspection of a key. It is short because an operator waits.
 pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
 /// Concurrent reads of a key share one answer only if their deadlines differ by at most this duration. A read may
@@ -96,11 +96,11 @@ pub const READ_DEADLINES_APART_MAX: Duration = Duration::from_millis(20);
 pub const WRITERS_PER_KEY_MAX: usize = 256;
 /// Maximum number of unanswered requests on one client connection. At the limit the node stops reading from it.
 pub const CONNECTION_IN_FLIGHT_MAX: usize = 1024;
-/// The number of requests in progress from which a shard refuses gets that it could not answer in time.
-pub const SHEDDING_IN_FLIGHT_MIN: u64 = 16;
-/// The highest latency of a get that counts for that decision. A stall of seconds thus refuses no get that has half a
-/// second left.
+/// The highest latency of a get that counts when a shard decides whether a get can be answered in time. A stall of
+/// seconds thus refuses no get that has half a second left.
 pub const SHEDDING_LATENCY_MAX: Duration = Duration::from_millis(250);
+/// While no get completes, the latency that a shard expects halves in this time. It is half the pause after `Busy`.
+pub const SHEDDING_HALF_LIFE: Duration = Duration::from_millis(10);
 /// Longest timeout of a request.
 pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Timeout of a request that does not specify one.

@@ -95,7 +95,7 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         cx.state.stats.reads_shared += 1;
         return get.joined.push(requester);
     }
-    if cx.state.shedding.refuses(plan.deadline - cx.now.instant, cx.state.stats.in_flight) {
+    if cx.state.shedding.refuses(plan.deadline, cx.now.instant) {
         cx.state.stats.reads_shed += 1;
         return cx.refuse(requester, Refusal::Busy);
     }
@@ -296,7 +296,7 @@ impl Get {
         if self.plan.quorum.is_reached() && !self.whole.is_empty() && awaited_own.is_none() {
             let latency = cx.now.instant - self.begun;
             cx.state.late.hedging.note(latency);
-            cx.state.shedding.note(latency);
+            cx.state.shedding.note(latency, cx.now.instant);
             if self.hedge == Hedge::Sent && !self.plan.quorum.silent(self.silent).is_empty() {
                 cx.state.late.hedging.refund();
             }

@@ -1,23 +1,27 @@
 //! The time that cores and disks take, in runs that measure latency.
 //!
-//! In other runs an event takes no time, and a disk has no queue. Here each turn keeps its core busy, and each node has
+//! In other runs an event takes no time, and a disk has no queue. Here each event keeps its core busy, and each node has
 //! one device with a queue. A shard stands for one of a node's sixteen, so its device has a sixteenth of a disk's rate.
 //! The figures make a cold quorum get cost about 100 us of CPU over all nodes, as measured on real ones.
 
 use core::time::Duration;
 
 use rondo_protocol::now::Instant;
+use rondo_protocol::wire::reply::DataReply;
 
 use crate::random::Random;
 use crate::shard::Output;
 
 const MICRO: Duration = Duration::from_micros(1);
-/// The CPU time of a turn, and of each message, reply, device read and log record that it produces.
-const TURN_MICROS: usize = 6;
-const MESSAGE_MICROS: usize = 8;
-const REPLY_MICROS: usize = 6;
-const READ_MICROS: usize = 12;
-const APPEND_MICROS: usize = 6;
+/// The CPU time of waking an idle core. A busy one handles many events in a turn.
+const WAKE_MICROS: usize = 6;
+/// The CPU time of an event, and of each message, reply, device read and log record that it produces. A refusal costs
+/// no more than its event.
+const EVENT_MICROS: usize = 1;
+const MESSAGE_MICROS: usize = 12;
+const REPLY_MICROS: usize = 12;
+const READ_MICROS: usize = 20;
+const APPEND_MICROS: usize = 8;
 /// The time for which a read or a log operation occupies the device: 25,000 operations a second.
 pub const OPERATION_TIME: Duration = Duration::from_micros(40);
 /// The latency of an operation beyond its time in the queue.
@@ -41,11 +45,13 @@ impl Default for Hardware {
 }
 
 impl Hardware {
-    /// The CPU time of a turn with this output.
-    pub fn turn_time(&self, output: &Output) -> Duration {
-        let micros = TURN_MICROS
+    /// The CPU time of an event with this output.
+    pub fn event_time(&self, output: &Output, was_idle: bool) -> Duration {
+        let replies = output.replies.iter().filter(|(_, reply, _)| !matches!(reply, DataReply::Refused { .. }));
+        let micros = EVENT_MICROS
+            + WAKE_MICROS * usize::from(was_idle)
             + MESSAGE_MICROS * output.words.len()
-            + REPLY_MICROS * output.replies.len()
+            + REPLY_MICROS * replies.count()
             + READ_MICROS * output.reads.len()
             + APPEND_MICROS * output.appended.len();
         MICRO * micros as u32 * self.core_times

@@ -5,20 +5,24 @@
 //! throughput, so the limit follows the latency: it halves while gets are slow, and grows while they are not. It
 //! applies only while another connection is active, because otherwise no client gains from it.
 
+use core::time::Duration;
+
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ticket::Ticket;
 
-use super::limits::{GET_SLOW_AFTER, GETS_SHARE_MIN, NEIGHBOUR_ACTIVE_FOR, SHARE_GROWS_EVERY};
+use super::limits::{GETS_SHARE_MIN, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR, SHARE_INTERVAL};
 
 #[derive(Debug)]
 pub(super) struct FairShare {
     /// The gets that a connection may have in progress while it has a neighbour.
     share: usize,
     changed_at: Instant,
-    halved_at: Instant,
+    /// The sum of the latencies of the gets since `changed_at`, and their number.
+    latencies: Duration,
+    gets: u32,
     /// The connection that has started the latest request, and when.
     latest: Option<(Ticket, Instant)>,
     /// Until when at least two connections count as active.
@@ -32,7 +36,8 @@ impl Default for FairShare {
         FairShare {
             share,
             changed_at: never,
-            halved_at: never,
+            latencies: Duration::ZERO,
+            gets: 0,
             latest: None,
             contended_until: never,
             is_contended: false,
@@ -62,22 +67,19 @@ impl FairShare {
     /// Records the answer to a get.
     #[inline]
     pub(super) fn on_get(&mut self, timings: RequestTimings, now: Instant) {
-        if GET_SLOW_AFTER <= timings.answered - timings.begun {
-            // One stall makes many gets slow, and must count only once.
-            if GET_SLOW_AFTER <= now - self.halved_at {
-                (self.share, self.halved_at, self.changed_at) = ((self.share / 2).max(GETS_SHARE_MIN), now, now);
-            }
-        } else if SHARE_GROWS_EVERY <= now - self.changed_at {
-            let share = (self.share + self.share / GETS_SHARE_MIN).min(CONNECTION_IN_FLIGHT_MAX);
-            (self.share, self.changed_at) = (share, now);
+        self.latencies += timings.answered - timings.begun;
+        self.gets += 1;
+        if SHARE_INTERVAL <= now - self.changed_at {
+            let are_slow = GETS_SLOW_AFTER * self.gets <= self.latencies;
+            let share = if are_slow { self.share / 2 } else { self.share + self.share / GETS_SHARE_MIN };
+            self.share = share.clamp(GETS_SHARE_MIN, CONNECTION_IN_FLIGHT_MAX);
+            (self.latencies, self.gets, self.changed_at) = (Duration::ZERO, 0, now);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
-
     use super::*;
 
     const MILLI: Duration = Duration::from_millis(1);

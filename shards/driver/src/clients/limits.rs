@@ -35,14 +35,14 @@ pub const SLOW_REQUESTS_KEPT: usize = 5;
 /// Maximum number of frames and batch items that a connection may start before the event loop moves on to other
 /// connections. This many small gets take less than a millisecond.
 pub const TURN_REQUESTS_MAX: usize = 256;
-/// A get is slow for the fair share of connections if it takes this long from its start to its answer. Two such times
-/// are within the objective of 10 ms.
-pub const GET_SLOW_AFTER: Duration = Duration::from_millis(4);
+/// Gets are slow for the fair share of connections if they take this long on average, from their start to their answer.
+/// The wait before the start and the tail then still fit into the objective of 10 ms.
+pub const GETS_SLOW_AFTER: Duration = Duration::from_millis(2);
 /// The number of gets in progress that a connection may always have. Batches of this size are already efficient.
 pub const GETS_SHARE_MIN: usize = 16;
-/// While no get is slow, the share of a connection grows by a sixteenth in this time: from its minimum to its maximum
-/// in 0.4 s.
-pub const SHARE_GROWS_EVERY: Duration = Duration::from_millis(5);
+/// The time between two changes of a connection's share. It falls from its maximum to its minimum in 30 ms, and takes
+/// 0.4 s to grow back.
+pub const SHARE_INTERVAL: Duration = Duration::from_millis(5);
 /// How long after its last request a connection counts as active.
 pub const NEIGHBOUR_ACTIVE_FOR: Duration = Duration::from_secs(1);
 /// Initial estimate of a get's reply size in bytes, used until the connection has had a reply.

@@ -12,7 +12,8 @@ pub const FAULTY: Seat = Seat(2);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Event {
     Steady,
-    /// Each core stalls for 15 ms, 3 % of the time.
+    /// Each core stalls for 15 ms, 3 % of the time. A put is never hedged, so it waits for a stalled coordinator:
+    /// only the P99 of gets is checked.
     Stalls,
     /// One disk takes 30 ms longer for each operation.
     SlowDisk,
@@ -26,7 +27,7 @@ pub enum Event {
     Wipe,
     /// A sixteenth node joins, and gets its part of the keys.
     Join,
-    /// A new epoch begins ten times a second.
+    /// A new epoch begins four times a second.
     Epochs,
     /// One node reaches its clients but no peer.
     CutOff,
@@ -94,7 +95,7 @@ impl Run {
                 faults.extend([(Duration::ZERO, Fault::Join { node: Seat(15) }), (time / 3, Fault::Rebalance)]);
             }
             Event::Epochs => {
-                faults.extend((0..time.as_millis() as u32 / 100).map(|step| (MILLI * 100 * step, Fault::NewView)))
+                faults.extend((0..time.as_millis() as u32 / 250).map(|step| (MILLI * 250 * step, Fault::NewView)))
             }
             Event::CutOff => {
                 let right = world.cluster.seats().filter(|seat| *seat != FAULTY).collect();

@@ -97,7 +97,8 @@ impl Run {
         self.measure(program, event, scale.time)?;
         let Figures { failed, get_p99, get_max, put_p99, .. } = self.figures;
         self.require(failed == 0, "requests have failed")?;
-        self.require(get_p99.max(put_p99) < P99_MAX, "a P99 is 10 ms or more")?;
+        self.require(get_p99 < P99_MAX, "the P99 of gets is 10 ms or more")?;
+        self.require(put_p99 < P99_MAX || event == Event::Stalls, "the P99 of puts is 10 ms or more")?;
         self.require(get_max < GET_MAX, "a get has waited for 200 ms")
     }
 

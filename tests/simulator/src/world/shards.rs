@@ -124,7 +124,8 @@ impl World {
         action(shard, now, &mut output);
         if let Some(hardware) = self.hardware.get(of.seat.0) {
             let busy_until = &mut node.stalled[usize::from(of.shard.0)];
-            *busy_until = (*busy_until).max(self.schedule.now()) + hardware.turn_time(&output);
+            let time = hardware.event_time(&output, *busy_until < self.schedule.now());
+            *busy_until = (*busy_until).max(self.schedule.now()) + time;
         }
         let counts = [
             of.seat.0 as u64,
