@@ -10,7 +10,7 @@
 use super::RunDisk;
 use super::choice::{Merge, Reason, Segment, due_merges};
 use super::name::{Area, Tokens};
-use super::pace::{FULL_SPEED, pressure};
+use super::pressure::{FULL_SPEED, pressure};
 use super::room::{Fit, fit};
 use super::run_set::RunSet;
 use super::state::StoreState;
@@ -79,7 +79,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(Compacted::Piece)
     }
 
-    /// Measures how far compaction is behind, which determines its speed. See [`super::pace`].
+    /// Measures how far compaction is behind, which determines its speed. See [`super::pressure`].
     fn pressure(&self, run_set: &RunSet<D>, reason: Reason) -> f64 {
         if reason == Reason::FullDisk {
             return FULL_SPEED;

@@ -1,6 +1,6 @@
-//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`super::pace`] decides on.
+//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`super::pressure`] decides on.
 
-use super::pace::{checkpoint_delay, rest};
+use super::pressure::{checkpoint_delay, rest};
 use super::state::lock;
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;

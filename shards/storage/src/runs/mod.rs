@@ -14,7 +14,7 @@
 //! |---|---|
 //! | interface | [`store`], [`pages`], [`transfer`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`share`] |
-//! | compaction | [`compaction`], [`choice`], [`room`], [`merge`], [`pace`], [`compaction_signal`], [`usage`], [`replaced`] |
+//! | compaction | [`compaction`], [`choice`], [`room`], [`merge`], [`pressure`], [`compaction_signal`], [`usage`], [`replaced`] |
 //! | indexes in memory | [`indexes`], [`residency`], [`fences`], [`expiry`], [`outline`], [`index_files`], [`side_file`] |
 //! | one run | [`run`], [`writer`], [`format`], [`record`], [`read_ahead`] |
 //! | several runs | [`merged`], [`lookup`] |
@@ -34,8 +34,8 @@ mod merge;
 mod merged;
 mod name;
 mod outline;
-mod pace;
 mod pages;
+mod pressure;
 mod read_ahead;
 mod record;
 mod replaced;
