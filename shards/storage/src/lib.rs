@@ -76,7 +76,10 @@ pub use open_shard::{OpenShard, open_shard};
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
-pub use runs::{Accept, Compacted, RunDisk, RunStore, token_span};
+pub use runs::{
+    Accept, Compacted, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork, RunDisk, RunStore,
+    token_span,
+};
 pub use scan::{Scan, Scanned};
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_store::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};

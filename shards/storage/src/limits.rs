@@ -62,6 +62,30 @@ pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
 pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 /// The read-ahead size for each input file of a merge, a backup or a scrub, in bytes.
 pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
+/// The size of one read or write of rate-limited work, in bytes. A get that queues behind it waits about a quarter of a
+/// millisecond.
+pub const PIECE_BYTES: usize = 128 << 10;
+/// The size of one write of work that has no rate limit, in bytes. It is large enough for the bandwidth of a device.
+pub const PIECE_BYTES_BEHIND: usize = 1 << 20;
+/// The lowest spare rate of a device, in bytes a second. At this rate a backup reads a terabyte in nine hours.
+pub const SPARE_RATE_MIN: u64 = 32_000_000;
+/// The spare rate with which an idle device starts to serve requests, in bytes a second. Six slow windows reduce it to
+/// the minimum.
+pub const SPARE_RATE_START: u64 = 256_000_000;
+/// The interval at which the spare rate is adapted. It has enough requests for a P99 from 1,000 a second on.
+pub const DEVICE_WINDOW: Duration = Duration::from_millis(100);
+/// A device has no rate limits once it has served no request for this long.
+pub const DEVICE_IDLE_AFTER: Duration = Duration::from_secs(1);
+/// How much unused time a rate limiter credits. It covers the time of a piece of work, and a late wake-up.
+pub const DEVICE_BURST: Duration = Duration::from_millis(10);
+/// The longest pause after a piece of background work. It also bounds how long a job takes to notice a cancellation.
+pub const DEVICE_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A cold read or log sync counts as slow if it takes this much longer than the quickest of its kind. It is a fifth of
+/// the latency objective.
+pub const SLOW_OPERATION_MARGIN: Duration = Duration::from_millis(2);
+/// The number of operations after which the quickest latency starts to expire, so that a device that has become slower
+/// for good is judged by its new latency.
+pub const QUICKEST_OPERATIONS: u32 = 4096;
 /// Bytes that a scan reads ahead in each run.
 pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
 /// The number of bytes that a scan first reads from the key index of a sorted file. This is roughly enough for one page

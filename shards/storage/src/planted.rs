@@ -49,6 +49,10 @@ pub enum StorageBug {
     /// Planted bug: one output file of a compaction claims the compaction's whole token range. It thereby hides the
     /// input records that are not copied yet.
     CutLeavesGap,
+    /// Planted bug: slow requests lower the spare rate of a device without bound.
+    NoLowestSpareRate,
+    /// Planted bug: merges have no rate of their own, and share the spare rate with backups and repair.
+    MergesWaitForSpareRate,
     /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
     PurgeUncoversOlder,
     /// Planted bug: a backup omits the objects that were imported in bulk.

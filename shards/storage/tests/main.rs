@@ -12,6 +12,7 @@ mod golden;
 mod lost_files;
 mod new_directory;
 mod node_dir;
+mod pace;
 mod planted;
 mod ranges;
 mod read_errors;

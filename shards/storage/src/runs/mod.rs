@@ -15,6 +15,7 @@
 //! | interface | [`store`], [`pages`], [`transfer`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`share`] |
 //! | compaction | [`compaction`], [`choice`], [`room`], [`merge`], [`pressure`], [`compaction_signal`], [`usage`], [`replaced`] |
+//! | rate limits | [`pace`], [`device_load`] |
 //! | indexes in memory | [`indexes`], [`residency`], [`fences`], [`expiry`], [`outline`], [`index_files`], [`side_file`] |
 //! | one run | [`run`], [`writer`], [`format`], [`record`], [`read_ahead`] |
 //! | several runs | [`merged`], [`lookup`] |
@@ -22,6 +23,7 @@
 mod choice;
 mod compaction;
 mod compaction_signal;
+mod device_load;
 mod directory;
 mod expiry;
 mod fences;
@@ -34,6 +36,7 @@ mod merge;
 mod merged;
 mod name;
 mod outline;
+mod pace;
 mod pages;
 mod pressure;
 mod read_ahead;
@@ -56,6 +59,7 @@ mod writer;
 use crate::disk::Disk;
 pub use compaction::Compacted;
 pub(crate) use compaction_signal::CompactionSignal;
+pub use device_load::{DeviceLoad, DeviceMeter, DeviceOperation};
 pub(crate) use directory::{look, standing};
 pub(crate) use fences::Fences;
 pub(crate) use format::entries;
@@ -63,6 +67,7 @@ pub(crate) use index_files::index_files;
 pub(crate) use layout::Layout;
 pub(crate) use merged::{Merged, Newest, Source};
 pub(crate) use name::{Area, RunName, Shared, Tokens};
+pub use pace::{DeviceLimiter, DeviceWork};
 pub(crate) use read_ahead::ReadAhead;
 pub(crate) use record::{Kind, key_of, length_of, parse_record};
 pub(crate) use run::Run;
