@@ -9,9 +9,8 @@
 //! On a full disk every delete makes a checkpoint due, because only a checkpoint frees the space of deleted data. If
 //! there is no space for the whole memtable, only the deletes are written ([`Shard::relieve_disk`]).
 //!
-//! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that, appends to the
-//! log are delayed briefly while writes outpace the checkpoint. This slows all writers down evenly and leaves the store
-//! time for reads.
+//! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that,
+//! [`crate::write_throttle`] slows writers down while they outpace the checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::{DiskCondition, FrozenMemtable, Lsn, StoreJob, StoreRequest};
 
-use crate::limits::{FILL_FREE, RELIEF_INTERVAL, WRITES_WAIT_MAX};
+use crate::limits::{FILL_FREE, RELIEF_INTERVAL};
 use crate::output::{Output, Outputs};
 use crate::shard::{Shard, ShardPhase};
 
@@ -54,15 +53,14 @@ fn fill_allowed(taken: f64, expected: f64) -> f64 {
 }
 
 impl Shard {
-    /// Throttles writes that outpace the memtable flush (checkpoint). Returns the time until which the next write to
-    /// the log must wait, or `None` if it need not wait.
-    pub(crate) fn writes_wait_until(&self, now: Instant) -> Option<Instant> {
-        let (fill, until) = (self.store.fill_beside_checkpoint(), self.log.written_at + WRITES_WAIT_MAX);
-        if fill <= FILL_FREE || until <= now || self.phase == ShardPhase::Stopping {
-            return None;
+    /// True if writes fill the new memtable faster than the checkpoint of the old one progresses.
+    pub(crate) fn outpaces_checkpoint(&self, now: Instant) -> bool {
+        let fill = self.store.fill_beside_checkpoint();
+        if fill <= FILL_FREE {
+            return false;
         }
         let expected = self.store.stats().memtable_frozen_bytes as f64 * self.checkpoint.seconds_a_byte;
-        (fill_allowed((now - self.checkpoint.begun_at).as_secs_f64(), expected) < fill).then_some(until)
+        fill_allowed((now - self.checkpoint.begun_at).as_secs_f64(), expected) < fill
     }
 
     /// Freezes the memtable and passes it to the store thread, if a checkpoint is due.

@@ -47,6 +47,7 @@ mod send_delay;
 mod shard;
 mod sweeps;
 mod troubles;
+mod write_throttle;
 
 pub use device_reads::ReadId;
 pub use disk::DiskLook;

@@ -29,9 +29,20 @@ pub const SWEEP_INTERVAL_FULL: Duration = Duration::from_secs(60);
 /// Writes are never throttled until the new memtable is filled to this fraction, however slowly the previous memtable
 /// is being flushed.
 pub const FILL_FREE: f64 = 0.125;
-/// Maximum delay of a log batch while writes are outpacing a checkpoint. If this throttling is not enough, the memtable
-/// fills up and refuses writes.
+/// Maximum delay of a log batch while writes outpace a checkpoint or compaction. It is short compared with any request
+/// timeout.
 pub const WRITES_WAIT_MAX: Duration = Duration::from_millis(25);
+/// While writes outpace a checkpoint, a batch takes the free space of the memtable divided by this number. The last
+/// quarter of a memtable of the default size then lasts more than a second.
+pub const FREE_MEMTABLE_BATCHES: usize = 16;
+/// The smallest size to which a late checkpoint cuts log batches, in bytes. Writers keep 1.3 MB a second and shard.
+pub const THROTTLED_BATCH_BYTES_MIN: usize = 32 << 10;
+/// A throttled batch takes at least the pending bytes divided by this number, so that a record waits for about 200 ms at
+/// most.
+pub const PENDING_BATCHES_MAX: usize = 8;
+/// Interval at which a shard measures its files while a compaction backlog delays writes, so that the delay ends soon
+/// after the backlog.
+pub const SIZES_INTERVAL_THROTTLED: Duration = Duration::from_secs(1);
 /// Time between two checks whether a ring change is complete. Each check inspects all virtual nodes.
 pub const CONCLUDE_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Grace period after a topology change, in which a member that has not gossiped yet is assumed to be starting. No

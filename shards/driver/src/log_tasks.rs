@@ -89,10 +89,7 @@ impl Shard {
         if self.log.held.is_some() && !self.disk.may_try(since_start(now)) {
             return None;
         }
-        if self.writes_wait_until(now.instant).is_some() {
-            return None;
-        }
-        let batch = self.log.held.take().or_else(|| self.store.take_batch())?;
+        let batch = self.log.held.take().or_else(|| self.take_throttled_batch(now.instant))?;
         debug_assert!(
             batch.first_lsn() <= self.store.committed_lsn().next(),
             "invariant 3 of the turn: a batch begins before the previous one is durable"

@@ -3,7 +3,7 @@
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::ShardSizes;
 
-use crate::limits::{BACKLOG_RUNS_PER_KEY, BACKLOG_TROUBLE_AFTER, SIZES_INTERVAL};
+use crate::limits::{BACKLOG_RUNS_PER_KEY, BACKLOG_TROUBLE_AFTER, SIZES_INTERVAL, SIZES_INTERVAL_THROTTLED};
 use crate::output::{Output, Outputs};
 use crate::shard::{Shard, ShardPhase};
 
@@ -32,7 +32,8 @@ impl Shard {
     /// Requests a measurement of the shard's file sizes if one is due. Called on every tick.
     pub(crate) fn maintain(&mut self, now: Now, out: &mut Outputs) {
         let maintenance = &mut self.maintenance;
-        let is_old = |at| maintenance.is_stale || SIZES_INTERVAL <= now.instant - at;
+        let interval = if self.throttle.delay_per_mib.is_zero() { SIZES_INTERVAL } else { SIZES_INTERVAL_THROTTLED };
+        let is_old = |at| maintenance.is_stale || interval <= now.instant - at;
         let is_time = !maintenance.is_measuring && maintenance.measured_at.is_none_or(is_old);
         if is_time && self.phase == ShardPhase::Serving && self.cold_reads.trouble.is_none() {
             maintenance.is_measuring = true;
@@ -47,6 +48,7 @@ impl Shard {
         let maintenance = &mut self.maintenance;
         maintenance.is_measuring = false;
         let Some(sizes) = sizes else { return };
+        self.throttle.delay_per_mib = sizes.store.write_delay_per_mib;
         let since = maintenance.backlog_since.or(maintenance.measured_at);
         maintenance.backlog_since = since.filter(|_| BACKLOG_RUNS_PER_KEY < sizes.store.runs_per_key);
         let report = &mut maintenance.report;

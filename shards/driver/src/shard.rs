@@ -67,6 +67,7 @@ use crate::log_tasks::LogState;
 use crate::maintenance::Maintenance;
 use crate::output::{Output, Outputs};
 use crate::peers::{Introduction, LINK_LOOK_INTERVAL};
+use crate::write_throttle::WriteThrottle;
 
 /// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
 /// caller.
@@ -79,6 +80,7 @@ pub struct Shard {
     pub(crate) cold_reads: ColdReads,
     pub(crate) bulk: BulkRequests,
     pub(crate) log: LogState,
+    pub(crate) throttle: WriteThrottle,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) disk: DiskHealth,
     pub(crate) room: Room,
@@ -147,6 +149,8 @@ pub struct StoreCounters {
     pub wal_bytes: u64,
     /// The number of failed log batch writes. A failed batch is kept and retried.
     pub wal_refusals: u64,
+    /// The time for which backpressure has delayed log batches, in microseconds.
+    pub writes_delayed_micros: u64,
     /// The number of times that the disk's health state has changed, for example to full or stalled.
     pub disk_changes: u64,
     /// Failures of the sorted store, each followed by an attempt to reopen it.
@@ -188,6 +192,7 @@ impl Shard {
             cold_reads: ColdReads::default(),
             bulk: BulkRequests::default(),
             log: LogState::default(),
+            throttle: WriteThrottle::default(),
             checkpoint: Checkpoint { finished_at: now, ..Checkpoint::default() },
             disk: DiskHealth::default(),
             room: Room::default(),

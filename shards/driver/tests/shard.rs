@@ -172,3 +172,30 @@ fn a_backlog_of_compaction_is_a_trouble_once_it_has_lasted_and_until_it_ends() {
         [false, false, false, false, false, true, false]
     );
 }
+
+#[test]
+fn a_compaction_backlog_makes_batches_small_and_delays_each_briefly() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut shard, mut log) = open(directory.path(), &["a", "b"], &[]);
+    let (mut out, mut now) = (Outputs::new(), NOW);
+    let write_delay_per_mib = core::time::Duration::from_secs(20);
+    let store = rondo_storage::sorted_store::StoreSizes { write_delay_per_mib, ..Default::default() };
+    shard.measured(Some(rondo_storage::ShardSizes { store, ..Default::default() }));
+    (0..100).for_each(|number| shard.handle(now, replicate(&format!("key-{number}")), &mut out));
+    let mut batches = 0;
+    while !shard.is_log_idle() {
+        shard.end_turn(now, &mut out);
+        let Some(task) =
+            out.drain(..).find_map(|output| if let Output::Log(task) = output { Some(task) } else { None })
+        else {
+            let due = shard.next_tick(now);
+            assert!(due - now.instant <= rondo_driver::limits::WRITES_WAIT_MAX, "{due:?}");
+            now.instant = due.max(now.instant + core::time::Duration::from_millis(1));
+            continue;
+        };
+        batches += usize::from(matches!(task, LogTask::Write { .. }));
+        shard.log_done(now, run_ready(log.perform(task)), &mut out);
+    }
+    assert!(5 < batches && 50_000 < shard.counters().writes_delayed_micros, "{batches}, {:?}", shard.counters());
+    assert_eq!(shard.core().stats().busy, 0);
+}

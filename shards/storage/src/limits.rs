@@ -67,6 +67,8 @@ pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
 pub const PIECE_BYTES: usize = 128 << 10;
 /// The size of one write of work that has no rate limit, in bytes. It is large enough for the bandwidth of a device.
 pub const PIECE_BYTES_BEHIND: usize = 1 << 20;
+/// The longest time for which a compaction backlog delays one MiB of log. Writers keep at least 7 MB a second and shard.
+pub const WRITE_DELAY_PER_MIB_MAX: Duration = Duration::from_millis(150);
 /// The lowest spare rate of a device, in bytes a second. At this rate a backup reads a terabyte in nine hours.
 pub const SPARE_RATE_MIN: u64 = 32_000_000;
 /// The spare rate with which an idle device starts to serve requests, in bytes a second. Six slow windows reduce it to

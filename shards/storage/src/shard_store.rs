@@ -252,11 +252,17 @@ impl ShardStore {
 
     /// Takes the next batch of pending records; `None` if there are none.
     pub fn take_batch(&mut self) -> Option<Batch> {
+        self.take_batch_of(BATCH_BYTES_WANTED)
+    }
+
+    /// Like [`ShardStore::take_batch`], but ends the batch with the record that reaches `bytes_wanted` bytes.
+    pub fn take_batch_of(&mut self, bytes_wanted: usize) -> Option<Batch> {
+        let bytes_wanted = bytes_wanted.clamp(1, BATCH_BYTES_WANTED);
         let behind = self.pending.len() as u64;
         let first_lsn = Lsn(self.last_lsn.0 + 1 - behind);
         let mut batch = Batch::new(first_lsn);
         batch.reserve(self.pending.len().min(BATCH_BYTES_WANTED / TABLE_BYTES_EACH));
-        while batch.payload_bytes() < BATCH_BYTES_WANTED {
+        while batch.records() == 0 || batch.payload_bytes() < bytes_wanted {
             let Some(record) = self.pending.pop_front() else { break };
             self.pending_bytes -= record.encoded_bytes();
             batch.push(record);
@@ -267,6 +273,11 @@ impl ShardStore {
     /// True if some appended records have not been taken into a log batch yet.
     pub fn has_pending(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    /// The size in bytes of the records that have not been taken into a log batch yet.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
     }
 
     /// Records that the log is durable up to `lsn`.

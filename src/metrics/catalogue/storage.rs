@@ -121,10 +121,10 @@ pub(super) const STORE: &[Family] = &[
     ),
     counter(
         "rondo_checkpoint_delay_seconds_total",
-        "Time that checkpoints, and therefore writes, were stalled waiting for compaction",
+        "Time for which log batches were delayed because a checkpoint or compaction was behind",
         Each(&["shard"], |scrape, samples| {
             for shard in &scrape.status.shards {
-                samples.add(&[&shard.shard.0], shard.report.files.sizes.store.checkpoints_delayed_micros as f64 / 1e6);
+                samples.add(&[&shard.shard.0], shard.report.storage.writes_delayed_micros as f64 / 1e6);
             }
         }),
     ),

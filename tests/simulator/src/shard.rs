@@ -39,6 +39,9 @@ use crate::store::SharedStore;
 
 /// The connection limit of a shard. It exceeds the number of clients.
 const CONNECTIONS_MAX: usize = 100;
+/// Each run per key beyond [`RUNS_FREE`] delays one MiB of log by this long, which is 1 ms for each KiB.
+const WRITE_DELAY_PER_RUN: Duration = Duration::from_secs(1);
+const RUNS_FREE: u64 = 3;
 
 pub struct SimShard {
     /// The shard's node and index.
@@ -389,7 +392,9 @@ impl SimShard {
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {
                 self.check_catalogue(output);
-                let store = self.sorted.sizes();
+                let mut store = self.sorted.sizes();
+                // Merges take no time here, so the store never asks for a delay by itself.
+                store.write_delay_per_mib = WRITE_DELAY_PER_RUN * store.runs_per_key.saturating_sub(RUNS_FREE) as u32;
                 self.driver.measured(Some(ShardSizes { store, ..ShardSizes::default() }));
             }
             Driver::Keep(durable_state) => output.keep = Some(durable_state),

@@ -74,16 +74,13 @@ impl<D: RunDisk> StoreState<D> {
         let Some((merge, bytes_max)) = whole.or(cut) else {
             return Ok(if due.is_empty() { Compacted::Idle } else { Compacted::NoRoom });
         };
-        self.signal.set_pressure(self.pressure(run_set, merge.reason));
+        self.signal.set_pressure(if merge.reason == Reason::FullDisk { FULL_SPEED } else { self.pressure(run_set) });
         self.merge_piece(run_set, merge, bytes_max, horizon)?;
         Ok(Compacted::Piece)
     }
 
     /// Measures how far compaction is behind, which determines its speed. See [`super::pressure`].
-    fn pressure(&self, run_set: &RunSet<D>, reason: Reason) -> f64 {
-        if reason == Reason::FullDisk {
-            return FULL_SPEED;
-        }
+    pub(super) fn pressure(&self, run_set: &RunSet<D>) -> f64 {
         let horizon = self.horizon.load(Ordering::Relaxed);
         let weight = run_set.parts.iter().map(|part| part.run.weight(Tokens::ALL, horizon)).sum();
         pressure(run_set.layout.depth(), weight, &self.limits)

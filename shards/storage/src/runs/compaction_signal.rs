@@ -1,6 +1,6 @@
 //! Wakes the compaction thread, and performs the pauses that the rate limiter in [`super::pressure`] decides on.
 
-use super::pressure::{checkpoint_delay, rest};
+use super::pressure::{rest, write_delay_per_mib};
 use super::state::lock;
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
@@ -81,6 +81,15 @@ impl CompactionSignal {
         lock(&self.state).pressure = pressure;
     }
 
+    /// Raises the pressure of a merge in progress. An idle or blocked compaction has no pressure, because delaying
+    /// writers would not help it.
+    pub(super) fn raise_pressure(&self, pressure: f64) {
+        let mut state = lock(&self.state);
+        if state.is_working {
+            state.pressure = state.pressure.max(pressure);
+        }
+    }
+
     /// Records that compaction has written `bytes` bytes in `time`.
     pub(super) fn note_speed(&self, bytes: u64, time: Duration) {
         if MEASURED_BYTES_MIN <= bytes {
@@ -88,14 +97,10 @@ impl CompactionSignal {
         }
     }
 
-    /// Delays a checkpoint of `bytes` bytes while compaction is far behind. Returns the delay.
-    pub(super) fn delay_checkpoint(&self, bytes: u64) -> Duration {
+    /// The least time that logging one MiB must take; zero unless compaction is far behind.
+    pub(super) fn write_delay_per_mib(&self) -> Duration {
         let state = lock(&self.state);
-        let delay = checkpoint_delay(state.pressure, bytes, state.seconds_a_byte);
-        if !delay.is_zero() {
-            drop(self.changed.wait_timeout_while(state, delay, |state| !state.is_stopping));
-        }
-        delay
+        write_delay_per_mib(state.pressure, state.seconds_a_byte)
     }
 
     /// Throttles compaction by sleeping if a pause is due. Call it after each small unit of work.

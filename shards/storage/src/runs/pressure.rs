@@ -1,28 +1,24 @@
-//! Rate limiting that shares the disk between compaction, gets and writers.
+//! Measures how far compaction is behind, and derives the backpressure on writers from that.
 //!
 //! ```text
 //! pressure   0 ───────────────── 1 ───────────────── 2
 //! runs      18                  39                  60       that may hold one key
-//!           compaction rests     it never rests      checkpoints wait, and so do writers
+//!           compaction is rate-limited ─► has no limit ─► log batches are delayed
 //! ```
-//! The *pressure* measures how far compaction is behind, and rises with the number of runs that may hold the same key.
-//! Below 1, compaction pauses between units of work. Above 1, checkpoints are delayed, which in turn delays writers.
-//!
-//! Writers wait in proportion to the time that compaction takes per byte, so they slow down smoothly and never stop.
-//! Even a store of version 0.1.0 with hundreds of runs accepts writes while it is converted.
+//! The *pressure* rises with the number of runs that may hold the same key. Above 1, the shard delays each log batch in
+//! proportion to its size and to the time that compaction takes per byte. Writers thus slow down smoothly and never
+//! stop. Even a store of version 0.1.0 with hundreds of runs accepts writes while it is converted.
 
 use super::usage::Weight;
-use crate::limits::RunLimits;
+use crate::limits::{RunLimits, WRITE_DELAY_PER_MIB_MAX};
 use core::time::Duration;
 
 /// The backlog level at which compaction stops pausing and runs at full speed. The backlog (*pressure*) is measured on
 /// a scale from 0 to 2.
 pub(super) const FULL_SPEED: f64 = 1.0;
-/// The backpressure factor for checkpoints (memtable flushes). At the highest backlog, a checkpoint of `n` bytes waits
-/// as long as compaction takes to write `n` times this many bytes. That is more time than compaction needs to keep up.
+/// The backpressure factor. At the highest backlog, logging `n` bytes takes as long as compaction needs to write `n`
+/// times this many bytes. That is more time than compaction needs to keep up.
 const MERGED_BYTES_EACH: f64 = 8.0;
-/// The longest delay that compaction backpressure imposes on one checkpoint.
-const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Measures how far compaction is behind, on a scale from 0 to 2. `depth` is the largest number of runs that may hold
 /// one key. `weight` gives the live and dead bytes of the whole store.
@@ -40,11 +36,11 @@ pub(super) fn rest(pressure: f64, is_read: bool) -> f64 {
     (FULL_SPEED - pressure).max(0.0) * if is_read { 3.0 } else { 1.0 }
 }
 
-/// Returns how long to delay a checkpoint of `bytes` bytes so that compaction can catch up. `seconds_a_byte` is the
-/// time that compaction takes per byte.
-pub(super) fn checkpoint_delay(pressure: f64, bytes: u64, seconds_a_byte: f64) -> Duration {
-    let seconds = (pressure - FULL_SPEED).max(0.0) * MERGED_BYTES_EACH * bytes as f64 * seconds_a_byte;
-    Duration::from_secs_f64(seconds.min(CHECKPOINT_DELAY_MAX.as_secs_f64()))
+/// Returns the least time that logging one MiB must take so that compaction can catch up. `seconds_a_byte` is the time
+/// that compaction takes per byte.
+pub(super) fn write_delay_per_mib(pressure: f64, seconds_a_byte: f64) -> Duration {
+    let seconds = (pressure - FULL_SPEED).max(0.0) * MERGED_BYTES_EACH * f64::from(1 << 20) * seconds_a_byte;
+    Duration::from_secs_f64(seconds.min(WRITE_DELAY_PER_MIB_MAX.as_secs_f64()))
 }
 
 #[cfg(test)]
@@ -55,8 +51,8 @@ mod tests {
     fn compaction_speeds_up_before_writers_slow_down_and_writers_never_stop() {
         let at = |depth| pressure(depth, Weight::default(), &RunLimits::default());
         assert_eq!([12, 18, 39, 60, 600].map(|depth| rest(at(depth), false)), [1.0, 1.0, 0.0, 0.0, 0.0]);
-        let delays = [39, 40, 50, 60, 600].map(|depth| checkpoint_delay(at(depth), 25_000_000, 5e-9).as_millis());
-        assert!(delays.is_sorted() && delays[0] == 0 && delays[1] < 50 && delays[4] <= 1000, "{delays:?}");
+        let delays = [39, 40, 50, 60, 600].map(|depth| write_delay_per_mib(at(depth), 5e-9).as_millis());
+        assert!(delays.is_sorted() && delays[0] == 0 && delays[1] < 3 && delays[4] == 41, "{delays:?}");
         let spent = Weight { live: 10 << 30, dead: 30 << 30 };
         assert!(FULL_SPEED < pressure(5, spent, &RunLimits::default()));
     }

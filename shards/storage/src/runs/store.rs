@@ -22,7 +22,7 @@ use crate::sorted_store::{
 };
 use crate::wounds::Wound;
 use bytes::Bytes;
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -48,8 +48,6 @@ pub struct RunStore<D: RunDisk = StdDisk> {
     path: Arc<str>,
     pub(super) state: Arc<StoreState<D>>,
     buffers: PageBuffers,
-    /// How long checkpoints have waited for compaction, in microseconds.
-    delayed_micros: Arc<AtomicU64>,
     background: Option<JoinHandle<()>>,
 }
 
@@ -99,7 +97,7 @@ fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
 
 impl<D: RunDisk> RunStore<D> {
     fn new(path: Arc<str>, state: Arc<StoreState<D>>, background: Option<JoinHandle<()>>) -> RunStore<D> {
-        RunStore { path, state, buffers: PageBuffers::default(), delayed_micros: Arc::default(), background }
+        RunStore { path, state, buffers: PageBuffers::default(), background }
     }
 
     /// Opens the store on any kind of disk, for tests and tools. No compaction thread is started, so call
@@ -153,6 +151,10 @@ impl<D: RunDisk> RunStore<D> {
         let (state, path) = (self.state.clone(), self.path.clone());
         Box::new(move || {
             let changed = change(&state);
+            // One piece of a merge can outlast many checkpoints, so the pressure cannot wait for the next piece.
+            if !state.is_full() {
+                state.signal.raise_pressure(state.pressure(&state.run_set()));
+            }
             state.signal.wake();
             changed.map_err(|error| SortedStoreError::failed(&path, &error))
         })
@@ -161,7 +163,7 @@ impl<D: RunDisk> RunStore<D> {
     /// Returns a closure that writes a memtable as a new run. `is_ingest` is true for objects that have bypassed the
     /// log; keys that already have a stored object are then skipped.
     fn write(&self, table: &Arc<FrozenMemtable>, is_ingest: bool) -> FlushTask {
-        let (table, delayed_micros) = (table.clone(), self.delayed_micros.clone());
+        let table = table.clone();
         self.task(move |state| {
             if table.is_empty() && table.last_lsn() <= state.run_set().upto() {
                 return Ok(());
@@ -170,8 +172,6 @@ impl<D: RunDisk> RunStore<D> {
             if !state.has_room(table.bytes()) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
-            let delay = state.signal.delay_checkpoint(table.bytes());
-            delayed_micros.fetch_add(delay.as_micros() as u64, Ordering::Relaxed);
             state.write_run(NEW_RUN, |mut writer| {
                 for SortedEntry { token, routed, object, lsn } in table.in_ring_order() {
                     let key = stored_key(token, routed);
@@ -306,7 +306,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
             runs: run_set.parts.len() as u64,
             runs_per_key: run_set.layout.depth() as u64,
             is_compacting: self.state.signal.is_busy(),
-            checkpoints_delayed_micros: self.delayed_micros.load(Ordering::Relaxed),
+            write_delay_per_mib: self.state.signal.write_delay_per_mib(),
             memory_bytes: run_set.view.bytes() as u64,
             dead_objects: sum(&|part| part.run.objects_awaiting_purge(horizon)),
             is_indexed: run_set.parts.iter().all(|part| part.run.expiry().is_some()),

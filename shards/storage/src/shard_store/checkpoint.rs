@@ -136,6 +136,11 @@ impl ShardStore {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
 
+    /// The bytes that the active memtable can still take before it is full.
+    pub fn memtable_free_bytes(&self) -> usize {
+        self.limits.memtable_bytes_max.saturating_sub(self.active.bytes())
+    }
+
     /// True if the active and frozen memtables together have reached their combined size limit. After a recovery, the
     /// frozen one may be larger than usual.
     fn tables_are_full(&self) -> bool {

@@ -3,6 +3,7 @@
 use crate::record::Lsn;
 use crate::wounds::Wound;
 use bytes::Bytes;
+use core::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
 pub struct SortedEntry<'a> {
@@ -83,9 +84,8 @@ pub struct StoreSizes {
     pub runs_per_key: u64,
     /// True while compaction has work to do.
     pub is_compacting: bool,
-    /// The total time, in microseconds, that compaction backpressure has delayed checkpoints since the store was
-    /// opened.
-    pub checkpoints_delayed_micros: u64,
+    /// The least time that logging one MiB must take, so that compaction can catch up. Zero without a backlog.
+    pub write_delay_per_mib: Duration,
     /// The memory used by the Bloom filters, sparse indexes and block directories of the runs (sorted files), in bytes.
     pub memory_bytes: u64,
     /// The approximate number of deleted or expiring objects on disk that cannot be purged yet.

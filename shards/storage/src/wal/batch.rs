@@ -56,7 +56,7 @@ impl Batch {
         self.records.push(record);
     }
 
-    pub(crate) fn payload_bytes(&self) -> usize {
+    pub fn payload_bytes(&self) -> usize {
         self.payload_bytes
     }
 
