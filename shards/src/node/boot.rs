@@ -86,8 +86,7 @@ fn open_shard(
     let rondo_storage::OpenShard { recovered, sorted } =
         rondo_storage::open_shard(path, &store, options).map_err(|error| StartError::store(shard, &error))?;
     tracing::info!(shard = shard.0, report = ?recovered.report, "recovered");
-    let core = core_of(config, shard.0.into());
-    let store_thread = StoreThread::spawn(format!("store-{}", shard.0), sorted, core);
+    let store_thread = StoreThread::spawn(format!("store-{}", shard.0), sorted);
     let store_thread = store_thread.map_err(StartError::Thread)?;
     let maintenance = Maintenance::new(path.to_owned(), config.keyring());
     Ok(OpenShard { recovered, store_thread, maintenance, repair: config.repair })

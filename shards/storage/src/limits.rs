@@ -55,6 +55,9 @@ pub const COLD_BYTES_WANTED: usize = 1024 * 1024;
 /// The largest disk read, in bytes, that a shard's event loop performs itself for a get. Larger reads go to the
 /// background store thread. Verifying the checksums of this many bytes takes a few tenths of a millisecond.
 pub const COLD_WINDOW_BYTES_MAX: u64 = 1024 * 1024 + 64 * 1024;
+/// How often a get starts again because a checkpoint has overtaken it. On a disk that is slower than checkpoints follow
+/// each other, the store thread then answers it.
+pub const COLD_RESTARTS_MAX: u8 = 2;
 /// The maximum size, in bytes, of the summary (key index) of a run file that a merge or a backup writes. It is limited
 /// because the summary is held in memory.
 pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
@@ -109,6 +112,9 @@ pub const SCAN_OLD_ENTRIES_COST: usize = 4;
 /// The size limit of the keys and objects in one page of scan results, in bytes. The last object may take the page over
 /// the limit. The limit exists because each object needs a separate disk read.
 pub const SCAN_BYTES_MAX: usize = 128 * 1024;
+/// The nice value of the store thread and of compaction. When such a thread competes with an executor for a core, it
+/// gets a quarter of the CPU time.
+pub const BACKGROUND_NICE: i32 = 5;
 /// Capacity of the store thread's request queue, and of its answer queue.
 pub const STORE_QUEUE_MAX: usize = 256;
 /// Initial delay before a failed disk operation is retried; it doubles with each further failure.

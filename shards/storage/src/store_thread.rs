@@ -6,11 +6,10 @@
 //! ```
 //! The worker decides what is done and in which order ([`crate::store_worker`]).
 
-use crate::limits::STORE_QUEUE_MAX;
+use crate::limits::{BACKGROUND_NICE, STORE_QUEUE_MAX};
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, panic_text};
 use crate::store_worker::{StoreAnswer, StoreRequest, StoreWorker};
 use core::time::Duration;
-use core_affinity::CoreId;
 use flume::{Receiver, Selector, Sender};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,21 +23,17 @@ pub struct StoreThread {
 }
 
 impl StoreThread {
-    /// Starts the store thread under the name `name`, pinned to `core` if one is given. `store` must already be open.
-    /// Open it and call this function from an unpinned thread, because new threads inherit the CPU affinity of their
-    /// parent.
-    pub fn spawn(name: String, store: Box<dyn SortedStore>, core: Option<usize>) -> io::Result<StoreThread> {
+    /// Starts the store thread under the name `name`. `store` must already be open. Open it and call this function from
+    /// an unpinned thread, because new threads inherit the CPU affinity of their parent.
+    pub fn spawn(name: String, store: Box<dyn SortedStore>) -> io::Result<StoreThread> {
         let (request_sender, requests) = flume::bounded(STORE_QUEUE_MAX);
         let (answer_sender, answers) = flume::bounded(STORE_QUEUE_MAX);
-        // Spawn the flush thread before the store thread is pinned, because a thread inherits its parent's CPU
-        // affinity.
+        // The flush thread keeps the normal priority, because writers wait for a late checkpoint.
         let (tasks, done) = start_flush_thread(format!("{name}-flush"))?;
         let mut turns = Turns { requests, answers: answer_sender, tasks, done, is_alone: false };
         let body = move || {
-            if let Some(core) = core
-                && !core_affinity::set_for_current(CoreId { id: core })
-            {
-                tracing::warn!(core, "the storage thread could not be pinned to a CPU core; it runs unpinned");
+            if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
+                tracing::debug!(%error, "cannot lower the CPU priority of the storage thread");
             }
             turns.run_guarded(StoreWorker::new(store));
         };
@@ -169,7 +164,7 @@ mod tests {
     #[test]
     fn a_thread_whose_handle_is_gone_ends() {
         let store = Box::new(MemorySortedStore::new());
-        let thread = StoreThread::spawn("store-test".to_owned(), store, None).expect("a thread");
+        let thread = StoreThread::spawn("store-test".to_owned(), store).expect("a thread");
         let answers = thread.answers().clone();
         drop(thread);
         assert!(matches!(answers.recv_timeout(Duration::from_secs(60)), Ok(StoreAnswer::Stopped)));

@@ -12,7 +12,7 @@ use super::state::{StoreState, lock};
 use super::transfer::{Accept, imported_records};
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
-use crate::limits::{PAGE_BYTES, RunLimits};
+use crate::limits::{BACKGROUND_NICE, PAGE_BYTES, RunLimits};
 use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
@@ -31,9 +31,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-/// The nice value of the compaction thread. When it competes with a normal thread for a core, it gets a quarter of the
-/// CPU time.
-const NICE: i32 = 5;
 /// How often compaction checks whether readers have released the files that it has replaced.
 const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// The delay before compaction is retried after an error or a lack of disk space. Other processes may free space in the
@@ -68,7 +65,7 @@ impl RunStore {
 }
 
 fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
-    if let Err(error) = rustix::process::setpriority_process(None, NICE) {
+    if let Err(error) = rustix::process::setpriority_process(None, BACKGROUND_NICE) {
         tracing::debug!(%error, "cannot lower the CPU priority of compaction; it runs at the node's priority");
     }
     let mut timeout = None;
