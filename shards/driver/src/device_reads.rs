@@ -65,11 +65,15 @@ impl DeviceReads {
 }
 
 impl Shard {
-    /// Starts queued disk lookups for as long as the limit on concurrent device reads allows.
+    /// Starts queued disk lookups for as long as the limit on concurrent device reads allows. Skips those whose
+    /// operation has ended, for example at its deadline.
     pub(crate) fn begin_gets(&mut self, now: Now, out: &mut Outputs) {
         while self.device_reads.has_slot()
             && let Some(read) = self.device_reads.queued.pop_front()
         {
+            if !self.core.awaits(Ticket::from_u64(read.tag)) {
+                continue;
+            }
             let (get, step) = self.store.begin_get(read);
             self.follow(now, get, step, out);
         }

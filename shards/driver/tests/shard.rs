@@ -199,3 +199,18 @@ fn a_compaction_backlog_makes_batches_small_and_delays_each_briefly() {
     assert!(5 < batches && 50_000 < shard.counters().writes_delayed_micros, "{batches}, {:?}", shard.counters());
     assert_eq!(shard.core().stats().busy, 0);
 }
+
+#[test]
+fn a_lookup_whose_get_has_timed_out_is_not_started() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut shard, mut log) = open(directory.path(), &["a"], &[COLD]);
+    let mut out = Outputs::new();
+    shard.handle(NOW, get_cold(NOW.instant, key(COLD).routed().clone()), &mut out);
+    assert_eq!(shard.store().stats().cold_total, 1);
+    let mut later = NOW;
+    later.instant = NOW.instant + core::time::Duration::from_secs(60);
+    shard.tick(later, DiskLook::default(), &mut out);
+    end_turn(&mut shard, &mut log, &mut out);
+    let stats = shard.store().stats();
+    assert_eq!((shard.core().in_flight(), stats.device_reads_total + stats.slow_gets_total), (0, 0));
+}

@@ -15,10 +15,10 @@
 //! 2. A get never reports damage itself. After an error, a short read or a bad checksum, the store thread repeats the
 //!    get using the run's summaries, which show whether this key is affected.
 //! 3. Reads complete in any order. If the sorted store has changed since a get began, a newer object may have left the
-//!    memtable in the meantime, so the store thread repeats that get too ([`crate::ShardStore::continue_get`]).
+//!    memtable in the meantime, so that get starts again on the new runs ([`crate::ShardStore::continue_get`]).
 
 use crate::filter::KeyFilter;
-use crate::limits::{COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
+use crate::limits::{COLD_RESTARTS_MAX, COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
 use crate::planted::{StorageBug, is_planted};
 use crate::runs::{Kind, key_of, length_of, parse_record};
 use crate::sorted_store::{Stored, split_stored_key};
@@ -91,12 +91,23 @@ pub struct ColdGet {
     /// search goes from newest to oldest, so the index counts down.
     height: usize,
     window: Range<u64>,
+    restarts: u8,
 }
 
 impl ColdGet {
     pub(crate) fn new(read: ColdRead, view: KeyFilter) -> ColdGet {
         view.note_read();
-        ColdGet { height: view.stack(read.token).len(), read, view, window: 0..0 }
+        ColdGet { height: view.stack(read.token).len(), read, view, window: 0..0, restarts: 0 }
+    }
+
+    /// Starts the search again on the runs of `view`. After [`COLD_RESTARTS_MAX`] times the store thread takes over.
+    pub(crate) fn restart(&mut self, view: KeyFilter) -> ColdStep {
+        if self.restarts == COLD_RESTARTS_MAX {
+            return ColdStep::Slow;
+        }
+        (self.height, self.restarts) = (view.stack(self.read.token).len(), self.restarts + 1);
+        self.view = view;
+        self.next_run()
     }
 
     /// Continues the search in the next older run (sorted file) that might contain the key.

@@ -325,3 +325,29 @@ fn what_is_gone_leaves_the_disk_and_nothing_older_comes_up() {
         }
     }
 }
+
+#[test]
+fn a_get_that_a_checkpoint_overtakes_starts_again_without_the_store_thread() {
+    use rondo_storage::{ColdRead, ColdStep, ShardStore, StoreLimits};
+    for (overtaken, is_slow) in [(1, false), (2, false), (3, true)] {
+        let (mut store, mut model) = (RunStore::on(TracedDisk::default()).expect("opened"), Model::new());
+        let mut newest = write(&mut store, &mut model, [7]);
+        let mut memory = ShardStore::new(StoreLimits::default(), 4, newest, 0, false);
+        memory.take_filter(store.filter());
+        let (mut get, mut step) = memory.begin_get(ColdRead { tag: 0, token: token(7), routed: "key".into() });
+        let mut reads = 0;
+        while let ColdStep::Read(pages) = step {
+            let mut pages = pages.perform().expect("readable");
+            reads += 1;
+            if reads <= overtaken {
+                newest = write(&mut store, &mut model, [7]);
+                memory.take_filter(store.filter());
+            }
+            step = memory.continue_get(&mut get, Ok(&mut pages));
+        }
+        match step {
+            ColdStep::Done(Some(stored)) => assert_eq!((stored.lsn, is_slow), (newest, false)),
+            step => assert!(is_slow && matches!(step, ColdStep::Slow), "{overtaken}: {step:?}"),
+        }
+    }
+}

@@ -135,7 +135,7 @@ pub(super) const STORE: &[Family] = &[
     ),
     counter(
         "rondo_store_slow_lookups_total",
-        "Lookups retried on the store thread: after corruption, across a checkpoint, or in a file without fence pointers",
+        "Lookups retried on the store thread: after corruption, during an import, or in a file without fence pointers",
         Shard(|s| s.report.store.slow_gets_total),
     ),
     gauge(

@@ -141,7 +141,7 @@ impl ShardStore {
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
         let mut get = ColdGet::new(read, self.filter.clone());
         let step = get.next_run();
-        let step = self.checked(&get, step);
+        let step = self.checked(&mut get, step);
         (get, step)
     }
 
@@ -152,12 +152,14 @@ impl ShardStore {
     }
 
     /// Validates the next `step` of a lookup on disk, and counts it in the statistics. Normally returns `step`
-    /// unchanged. Hands the lookup to the store thread instead if the data on disk has changed since it began, or if
-    /// its key is being imported.
-    fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
+    /// unchanged. Restarts the lookup if the data on disk has changed since it began, and hands it to the store thread
+    /// if its key is being imported.
+    fn checked(&mut self, get: &mut ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(StorageBug::StaleReadCached);
-        let step = if is_stale || is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
+        let step = if is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
             ColdStep::Slow
+        } else if is_stale {
+            get.restart(self.filter.clone())
         } else {
             step
         };
