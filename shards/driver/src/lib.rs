@@ -53,7 +53,7 @@ pub use device_reads::ReadId;
 pub use disk::DiskLook;
 pub use histogram::Histogram;
 pub use jobs::{JobStart, ShardJob};
-pub use log::{LogDone, LogTask, ShardLog};
+pub use log::{HousekeepingTask, LogDone, LogHousekeeper, LogTask, LogWriter, ShardLog, WriterTask};
 pub use maintenance::MaintenanceReport;
 pub use outgoing::Outgoing;
 pub use output::{Output, Outputs};

@@ -1,5 +1,7 @@
-//! The only writer of a shard's log and manifest. It performs one operation at a time, such as writing a batch of
-//! records.
+//! Performs the disk operations on a shard's log and manifest.
+//!
+//! The *writer* appends batches. The *housekeeper* is the only writer of the manifest, and removes and prepares segments.
+//! Each performs one task at a time, and the two may work at the same time, so that no batch waits for housekeeping.
 //!
 //! The writer makes no decisions. A batch that the disk refuses goes back to the shard, which retries it in a new
 //! segment until the disk accepts it. Until then the batch counts neither as durable nor as lost.
@@ -7,18 +9,36 @@
 use std::sync::Arc;
 
 use rondo_storage::{
-    Attempt, Batch, Disk, FrozenMemtable, Lsn, Manifest, Recovered, StorageError, WalLimits, WalWriter, Wounds,
-    WriteFailure, finish_checkpoint, seal_log,
+    Attempt, Batch, Disk, FrozenMemtable, Lsn, Manifest, Recovered, SegmentId, StorageError, WalHousekeeper, WalLimits,
+    WalWriter, Wounds, WriteFailure, finish_checkpoint, seal_log,
 };
 
 #[derive(Debug)]
 pub enum LogTask {
+    Writer(WriterTask),
+    Housekeeping(HousekeepingTask),
+}
+
+#[derive(Debug)]
+pub enum WriterTask {
     /// Make a batch of records durable.
     Write {
         batch: Batch,
         /// Whether the write may use the disk space that the log reserves for when the disk is full.
         attempt: Attempt,
     },
+    /// Release some of the log's disk space, because the disk is full.
+    GiveRoom {
+        /// Whether to also release part of the space that the log preallocates for when the disk is full.
+        lends_reserve: bool,
+    },
+    /// Allocate the disk space that the log keeps in reserve for when the disk is full. This is done at the start, and
+    /// again after the reserve was used.
+    RefillReserve,
+}
+
+#[derive(Debug)]
+pub enum HousekeepingTask {
     /// Finish a memtable flush: record in the manifest that `table` is durable in the sorted store, and remove obsolete
     /// log segments.
     FinishCheckpoint {
@@ -26,18 +46,12 @@ pub enum LogTask {
         /// True if one of the obsolete log segment files may be kept for reuse instead of being deleted.
         keeps_spare: bool,
     },
-    /// Release some of the log's disk space, because the disk is full.
-    GiveRoom {
-        /// Whether to also release part of the space that the log preallocates for when the disk is full.
-        lends_reserve: bool,
-    },
     /// Record the wounds (ranges with lost data) durably in the manifest.
     NoteWounds(Wounds),
-    /// Allocate the disk space that the log keeps in reserve for when the disk is full. This is done at the start, and
-    /// again after the reserve was used.
-    RefillReserve,
-    /// Record where the log ends. This is the log writer's last operation before shutdown. Without this record the next
-    /// start recovers as after a crash, which loses nothing.
+    /// Preallocate the file of the next segment.
+    PrepareSpare,
+    /// Record where the log ends. This is the last operation before shutdown. Without this record the next start
+    /// recovers as after a crash, which loses nothing.
     Seal,
 }
 
@@ -49,13 +63,18 @@ pub enum LogDone {
         /// The size in bytes of the batch of log records that was written.
         bytes: usize,
         attempt: Attempt,
+        /// The open segment, if it is nearly full and has no successor.
+        ending: Option<SegmentId>,
     },
     /// Writing a batch of log records failed. The `WriteFailure` holds the batch for a retry.
     Refused(WriteFailure, Attempt),
     /// The checkpoint is recorded in the manifest.
     CheckpointFinished(Arc<FrozenMemtable>),
     /// The manifest could not be written, so the checkpoint is not finished.
-    CheckpointRefused { table: Arc<FrozenMemtable>, error: StorageError },
+    CheckpointRefused {
+        table: Arc<FrozenMemtable>,
+        error: StorageError,
+    },
     /// The result of recording data losses in the manifest. On success, it holds the recorded losses and the new value
     /// of the counter [`Manifest::wounds_noted`].
     WoundsNoted(Result<(Wounds, u64), StorageError>),
@@ -63,51 +82,102 @@ pub enum LogDone {
     RoomGiven(Result<bool, StorageError>),
     /// The result of allocating the log's reserve: true if it exists, false if the disk has no space for it.
     Refilled(Result<bool, StorageError>),
+    SparePrepared(Result<(), StorageError>),
     /// Whether the end of the log was recorded.
     Sealed(Result<(), StorageError>),
 }
 
 /// The log of a shard and its manifest.
 pub struct ShardLog<D: Disk> {
-    writer: WalWriter<D>,
+    writer: LogWriter<D>,
+    housekeeper: LogHousekeeper<D>,
+}
+
+/// The half of a [`ShardLog`] that writes batches.
+pub struct LogWriter<D: Disk>(WalWriter<D>);
+
+/// The half of a [`ShardLog`] that writes the manifest, and removes and prepares segments.
+pub struct LogHousekeeper<D: Disk> {
+    log: WalHousekeeper<D>,
     manifest: Manifest,
 }
 
 impl<D: Disk> ShardLog<D> {
     /// Continues the log at the position that recovery found.
     pub fn resume(disk: D, recovered: &Recovered, limits: WalLimits) -> ShardLog<D> {
-        let writer = WalWriter::resume(disk, recovered.position.clone(), limits);
-        ShardLog { writer, manifest: recovered.manifest.clone() }
+        let writer = WalWriter::resume(disk.clone(), recovered.position.clone(), limits);
+        let housekeeper = LogHousekeeper { log: writer.housekeeper(disk), manifest: recovered.manifest.clone() };
+        ShardLog { writer: LogWriter(writer), housekeeper }
     }
 
+    /// Separates the halves, so that they can work at the same time. The housekeeper uses `disk`, a handle on the same
+    /// directory.
+    pub fn split(self, disk: D) -> (LogWriter<D>, LogHousekeeper<D>) {
+        let log = self.writer.0.housekeeper(disk);
+        (self.writer, LogHousekeeper { log, ..self.housekeeper })
+    }
+
+    /// Performs a task of either half, for callers that do one thing at a time.
     pub async fn perform(&mut self, task: LogTask) -> LogDone {
-        let ShardLog { writer, manifest } = self;
         match task {
-            LogTask::Write { batch, attempt } => {
+            LogTask::Writer(task) => self.writer.perform(task).await,
+            LogTask::Housekeeping(task) => self.housekeeper.perform(task).await,
+        }
+    }
+}
+
+impl<D: Disk> LogWriter<D> {
+    pub async fn perform(&mut self, task: WriterTask) -> LogDone {
+        let writer = &mut self.0;
+        match task {
+            WriterTask::Write { batch, attempt } => {
                 let bytes = batch.encoded_bytes();
                 let written = match attempt {
                     Attempt::CommitFromReserve => writer.write_from_reserve(batch).await,
                     Attempt::Commit | Attempt::Checkpoint => writer.write(batch).await,
                 };
                 match written {
-                    Ok(upto) => LogDone::Written { upto, bytes, attempt },
+                    Ok(upto) => LogDone::Written { upto, bytes, attempt, ending: writer.ending_segment() },
                     Err(failure) => LogDone::Refused(failure, attempt),
                 }
             }
-            LogTask::FinishCheckpoint { table, keeps_spare } => {
-                writer.keep_spare(keeps_spare);
-                match finish_checkpoint(writer, manifest, &table).await {
+            WriterTask::GiveRoom { lends_reserve } => LogDone::RoomGiven(writer.give_room(lends_reserve).await),
+            WriterTask::RefillReserve => LogDone::Refilled(writer.refill_reserve().await),
+        }
+    }
+}
+
+impl<D: Disk> LogHousekeeper<D> {
+    pub async fn perform(&mut self, task: HousekeepingTask) -> LogDone {
+        let LogHousekeeper { log, manifest } = self;
+        match task {
+            HousekeepingTask::FinishCheckpoint { table, keeps_spare } => {
+                log.keep_spare(keeps_spare);
+                match finish_checkpoint(log, manifest, &table).await {
                     Ok(()) => LogDone::CheckpointFinished(table),
                     Err(error) => LogDone::CheckpointRefused { table, error },
                 }
             }
-            LogTask::GiveRoom { lends_reserve } => LogDone::RoomGiven(writer.give_room(lends_reserve).await),
-            LogTask::NoteWounds(wounds) => {
-                let noted = wounds.note(writer.disk(), manifest).await;
+            HousekeepingTask::NoteWounds(wounds) => {
+                let noted = wounds.note(log.disk(), manifest).await;
                 LogDone::WoundsNoted(noted.map(|()| (wounds, manifest.wounds_noted)))
             }
-            LogTask::RefillReserve => LogDone::Refilled(writer.refill_reserve().await),
-            LogTask::Seal => LogDone::Sealed(seal_log(writer, manifest).await),
+            HousekeepingTask::PrepareSpare => LogDone::SparePrepared(log.prepare_spare().await),
+            HousekeepingTask::Seal => LogDone::Sealed(seal_log(log, manifest).await),
+        }
+    }
+}
+
+impl LogDone {
+    /// True if this is the result of a [`HousekeepingTask`].
+    pub(crate) fn is_of_housekeeping(&self) -> bool {
+        match self {
+            LogDone::Written { .. } | LogDone::Refused(..) | LogDone::RoomGiven(_) | LogDone::Refilled(_) => false,
+            LogDone::CheckpointFinished(_)
+            | LogDone::CheckpointRefused { .. }
+            | LogDone::WoundsNoted(_)
+            | LogDone::SparePrepared(_)
+            | LogDone::Sealed(_) => true,
         }
     }
 }

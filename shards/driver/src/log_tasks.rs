@@ -1,31 +1,33 @@
-//! Schedules the operations of the write-ahead log's writer, and handles their results.
-//!
-//! The writer does one thing at a time: it appends a batch of records, updates the manifest, or reserves disk space.
-//! The manifest is updated after a checkpoint or a data loss ("wounds" in the diagram). A stopping shard seals the log
-//! by recording where it ends, and then stops the store thread.
+//! Schedules the tasks of the log's writer and of its housekeeper ([`crate::log`]), and handles their results.
 //!
 //! ```text
-//! idle ──records, an applied checkpoint, wounds, a reserve to refill──► busy ──done──► idle
-//!   ╰──stopping, and everything is durable (or the disk has refused for 3 s)──► sealed ──► the store thread ends ──► ended
+//! writer:      idle ──records, space to release or to reserve──► busy ──done──► idle
+//! housekeeper: idle ──wounds, an applied checkpoint, a segment that ends──► busy ──done──► idle
+//! both idle, stopping, and everything is durable (or the disk has refused for 3 s) ──► sealed ──► store thread ends
 //! ```
 //! Records that arrive while a batch is being written form the next batch (group commit). So an idle shard commits each
-//! record immediately, and a busy one commits hundreds together. After a batch all other operations take precedence, so
-//! that a shard under load still finishes checkpoints.
+//! record immediately, and a busy one commits hundreds together. After a batch the writer's other tasks take
+//! precedence, so that a shard under load still manages its reserve.
 
 use core::time::Duration;
 
 use rondo_protocol::Event;
 use rondo_protocol::now::{Instant, Now};
-use rondo_storage::{Attempt, Batch, DiskCondition, StoreJob, StoreRequest, WriteFailure};
+use rondo_storage::{Attempt, Batch, DiskCondition, SegmentId, StoreJob, StoreRequest, WriteFailure};
 
 use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
-use crate::log::{LogDone, LogTask};
+use crate::log::{HousekeepingTask, LogDone, LogTask, WriterTask};
 use crate::output::{Output, Outputs};
 use crate::shard::{Shard, ShardPhase};
 
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
     is_busy: bool,
+    is_housekeeping: bool,
+    /// The open segment, if it is nearly full and has no successor.
+    ending: Option<SegmentId>,
+    /// The last segment for which a successor was requested. A failed request is not repeated.
+    prepared_after: Option<SegmentId>,
     /// True if the log writer's last operation was to write a batch of records.
     has_just_written: bool,
     /// When the last batch became durable.
@@ -62,30 +64,41 @@ enum End {
 }
 
 impl Shard {
-    /// If the log writer is idle, starts its next pending operation, such as writing a batch of records or updating the
-    /// manifest.
+    /// Starts the next task of the writer and of the housekeeper, if they are idle.
     pub(crate) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
-        if self.log.is_busy || self.log.end != End::No {
+        if self.log.is_sealing || self.give_up_log(now) {
             return;
         }
+        if !self.log.is_busy
+            && let Some(task) = self.next_of_writer(now)
+        {
+            self.log.is_busy = true;
+            self.log.has_just_written = matches!(task, WriterTask::Write { .. });
+            out.push(Output::Log(LogTask::Writer(task)));
+        }
+        if !self.log.is_housekeeping
+            && let Some(task) = self.next_of_housekeeper(now)
+        {
+            self.log.is_housekeeping = true;
+            out.push(Output::Log(LogTask::Housekeeping(task)));
+        }
+    }
+
+    fn next_of_writer(&mut self, now: Now) -> Option<WriterTask> {
         let writes_first = !self.log.has_just_written;
-        let task = (if writes_first { self.next_write(now) } else { None })
-            .or_else(|| self.next_note(now))
+        (if writes_first { self.next_write(now) } else { None })
             .or_else(|| self.next_give(now))
-            .or_else(|| self.next_finish(now))
             .or_else(|| self.next_refill(now))
             .or_else(|| if writes_first { None } else { self.next_write(now) })
-            .or_else(|| self.next_seal(now));
-        if let Some(task) = task {
-            self.log.is_busy = true;
-            self.log.has_just_written = matches!(task, LogTask::Write { .. });
-            out.push(Output::Log(task));
-        }
+    }
+
+    fn next_of_housekeeper(&mut self, now: Now) -> Option<HousekeepingTask> {
+        self.next_note(now).or_else(|| self.next_finish(now)).or_else(|| self.next_spare()).or_else(|| self.next_seal())
     }
 
     /// Returns the next batch to write to the log. A batch that the disk has refused comes first, as soon as it may be
     /// retried. A new batch is formed only if there is no refused one.
-    fn next_write(&mut self, now: Now) -> Option<LogTask> {
+    fn next_write(&mut self, now: Now) -> Option<WriterTask> {
         if self.log.held.is_some() && !self.disk.may_try(since_start(now)) {
             return None;
         }
@@ -96,62 +109,70 @@ impl Shard {
         );
         self.disk.began(since_start(now));
         let attempt = if self.disk.uses_reserve() { Attempt::CommitFromReserve } else { Attempt::Commit };
-        Some(LogTask::Write { batch, attempt })
+        Some(WriterTask::Write { batch, attempt })
     }
 
-    fn next_note(&mut self, now: Now) -> Option<LogTask> {
+    fn next_note(&mut self, now: Now) -> Option<HousekeepingTask> {
         if !self.log.owes_wounds || now.instant < self.log.note_not_before {
             return None;
         }
         self.log.owes_wounds = false;
-        Some(LogTask::NoteWounds(self.store.wounds().clone()))
+        Some(HousekeepingTask::NoteWounds(self.store.wounds().clone()))
     }
 
     /// Returns the operation that records a finished checkpoint (memtable flush) in the manifest, if there is one.
     /// Returns `None` while data losses are waiting to be recorded, because they must come first.
-    fn next_finish(&mut self, now: Now) -> Option<LogTask> {
+    fn next_finish(&mut self, now: Now) -> Option<HousekeepingTask> {
         let is_ready = !self.log.owes_wounds && self.disk.may_try(since_start(now));
         let table = self.checkpoint.applied.take_if(|_| is_ready)?;
-        self.disk.began(since_start(now));
         let keeps_spare = self.disk.condition() != DiskCondition::Full;
-        Some(LogTask::FinishCheckpoint { table, keeps_spare })
+        Some(HousekeepingTask::FinishCheckpoint { table, keeps_spare })
     }
 
-    fn next_give(&mut self, now: Now) -> Option<LogTask> {
-        if !core::mem::take(&mut self.log.gives_room) {
+    fn next_spare(&mut self) -> Option<HousekeepingTask> {
+        let ending = self.log.ending.take()?;
+        let is_wanted = self.disk.condition() == DiskCondition::Writable && self.phase != ShardPhase::Stopping;
+        (is_wanted && self.log.prepared_after.replace(ending) != Some(ending)).then_some(HousekeepingTask::PrepareSpare)
+    }
+
+    /// Waits for the housekeeper, which may be creating the spare segment that this task deletes.
+    fn next_give(&mut self, now: Now) -> Option<WriterTask> {
+        if self.log.is_housekeeping || !core::mem::take(&mut self.log.gives_room) {
             return None;
         }
         self.disk.began(since_start(now));
         let lends_reserve = self.disk.needs_reserve_for_relief() && self.would_free_room();
-        Some(LogTask::GiveRoom { lends_reserve })
+        Some(WriterTask::GiveRoom { lends_reserve })
     }
 
-    fn next_refill(&mut self, now: Now) -> Option<LogTask> {
+    fn next_refill(&mut self, now: Now) -> Option<WriterTask> {
         let is_first = !self.log.has_looked_for_reserve && !self.room.is_little();
         if !is_first && !self.disk.may_refill(since_start(now)) {
             return None;
         }
         self.log.has_looked_for_reserve = true;
         self.disk.began(since_start(now));
-        Some(LogTask::RefillReserve)
+        Some(WriterTask::RefillReserve)
     }
 
-    /// During shutdown, returns the operation that records the end of the log, once all records are durable. If disk
-    /// writes keep failing, gives up after [`STOP_TRIES_FOR`].
-    fn next_seal(&mut self, now: Now) -> Option<LogTask> {
-        if self.phase != ShardPhase::Stopping {
-            return None;
+    /// During shutdown, returns the operation that records the end of the log, once all records are durable.
+    fn next_seal(&mut self) -> Option<HousekeepingTask> {
+        self.log.is_sealing = self.phase == ShardPhase::Stopping && !self.log.is_busy && self.is_durable();
+        self.log.is_sealing.then_some(HousekeepingTask::Seal)
+    }
+
+    /// Ends the log without a seal if the disk has refused a stopping shard's last records for [`STOP_TRIES_FOR`].
+    /// Returns true in that case.
+    fn give_up_log(&mut self, now: Now) -> bool {
+        if self.phase != ShardPhase::Stopping || self.log.held.is_none() {
+            return false;
         }
         let since = *self.log.stopping_since.get_or_insert(now.instant);
-        if self.is_durable() {
-            self.log.is_sealing = true;
-            return Some(LogTask::Seal);
-        }
-        if STOP_TRIES_FOR <= now.instant - since {
+        if STOP_TRIES_FOR <= now.instant - since && !self.log.is_housekeeping && !self.log.is_busy {
             self.log.is_sealing = true;
             self.log.end = End::Sealed { is_durable: false };
         }
-        None
+        self.log.is_sealing
     }
 
     /// True if everything appended is durable.
@@ -186,17 +207,19 @@ impl Shard {
         }
     }
 
-    /// True if everything appended is durable and the writer is idle.
+    /// True if everything appended is durable and no task of the log is in progress.
     pub fn is_log_idle(&self) -> bool {
-        !self.log.is_busy && self.is_durable()
+        !self.log.is_busy && !self.log.is_housekeeping && self.is_durable()
     }
 
     /// Handles the result of an operation of the log writer. Call [`Shard::end_turn`] afterwards.
     pub fn log_done(&mut self, now: Now, done: LogDone, out: &mut Outputs) {
-        debug_assert!(self.log.is_busy, "invariant 3 of the turn: a log task ends, but none is in progress");
-        self.log.is_busy = false;
+        let is_busy = if done.is_of_housekeeping() { &mut self.log.is_housekeeping } else { &mut self.log.is_busy };
+        debug_assert!(*is_busy, "invariant 3 of the turn: a log task ends, but none is in progress");
+        *is_busy = false;
         match done {
-            LogDone::Written { upto, bytes, attempt } => {
+            LogDone::Written { upto, bytes, attempt, ending } => {
+                self.log.ending = ending;
                 self.disk.written(attempt);
                 self.look_at_disk(now, out);
                 self.log.written_at = now.instant;
@@ -257,6 +280,10 @@ impl Shard {
                 }
                 self.disk.refilled(matches!(refilled, Ok(true)), since_start(now));
                 self.look_at_disk(now, out);
+            }
+            LogDone::SparePrepared(Ok(())) => {}
+            LogDone::SparePrepared(Err(error)) => {
+                tracing::debug!(shard = self.index.0, %error, "cannot prepare the next log segment in advance");
             }
             LogDone::Sealed(sealed) => {
                 if let Err(error) = sealed {

@@ -28,7 +28,7 @@ pub enum Output {
     /// handles itself.
     Link(LinkAction),
     /// Perform this operation on the log with [`ShardLog::perform`](crate::ShardLog::perform), and pass the result to
-    /// [`Shard::log_done`](crate::Shard::log_done). At most one such operation is in progress.
+    /// [`Shard::log_done`](crate::Shard::log_done). At most one operation of each kind is in progress.
     Log(LogTask),
     /// Read these pages, and pass them to [`Shard::read_done`](crate::Shard::read_done). Reads may end in any order.
     Read { id: ReadId, pages: PageRead },

@@ -7,8 +7,8 @@
 //!   others into outputs.
 //! - An effect can cause another event, such as a load that finds its key in memory. That event waits in `follow_ups`.
 //!   `perform_all` repeats until no effect, follow-up or link action is left.
-//! - `end_turn` emits the gathered work: device reads, requests to the store thread, a due checkpoint, and at most one
-//!   task for the log. The log comes after the reads, because a read that ends at once can cause an append.
+//! - `end_turn` emits the gathered work: device reads, requests to the store thread, a due checkpoint, and the
+//!   tasks for the log. The log comes after the reads, because a read that ends at once can cause an append.
 //!
 //! Doing the I/O of each effect at once would cost one sync for each write. Passing a follow-up to the core at once
 //! would reorder effects: its appends could overtake earlier ones that are not performed yet.
@@ -18,8 +18,8 @@
 //! 1. The core receives no event while its effects are being performed. `perform_all` asserts that no new effect
 //!    appears meanwhile.
 //! 2. Records reach the store in the order of their sequence numbers, without gaps. `ShardStore::append` asserts this.
-//! 3. The log has at most one task in progress (`begin_log_task`). Records that arrive meanwhile form the next batch.
-//!    `next_write` and `log_done` assert this.
+//! 3. The log's writer and its housekeeper each have at most one task in progress (`begin_log_task`). Records that
+//!    arrive meanwhile form the next batch. `next_write` and `log_done` assert this.
 //! 4. The core receives `Event::Durable` only for synced records. `send_to_core` asserts that the log has reported
 //!    them. The simulator's checkers `acknowledged` and `shown` detect a reply that precedes its sync.
 //! 5. After the log is sealed, the core receives only requests, and refuses them. A later write would be lost, and the

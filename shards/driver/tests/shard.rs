@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_driver::{DiskLook, LogTask, Output, Outputs, ShardJob};
+use rondo_driver::{DiskLook, HousekeepingTask, LogTask, Output, Outputs, ShardJob, WriterTask};
 use rondo_protocol::access::Principal;
 use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::now::Instant;
@@ -56,7 +56,7 @@ fn nothing_is_appended_after_the_log_is_sealed() {
     let seal = loop {
         shard.end_turn(NOW, &mut out);
         match out.remove(0) {
-            Output::Log(LogTask::Seal) => break LogTask::Seal,
+            Output::Log(task @ LogTask::Housekeeping(HousekeepingTask::Seal)) => break task,
             Output::Log(task) => shard.log_done(NOW, run_ready(log.perform(task)), &mut out),
             _ => {}
         }
@@ -193,7 +193,7 @@ fn a_compaction_backlog_makes_batches_small_and_delays_each_briefly() {
             now.instant = due.max(now.instant + core::time::Duration::from_millis(1));
             continue;
         };
-        batches += usize::from(matches!(task, LogTask::Write { .. }));
+        batches += usize::from(matches!(task, LogTask::Writer(WriterTask::Write { .. })));
         shard.log_done(now, run_ready(log.perform(task)), &mut out);
     }
     assert!(5 < batches && 50_000 < shard.counters().writes_delayed_micros, "{batches}, {:?}", shard.counters());
@@ -213,4 +213,39 @@ fn a_lookup_whose_get_has_timed_out_is_not_started() {
     end_turn(&mut shard, &mut log, &mut out);
     let stats = shard.store().stats();
     assert_eq!((shard.core().in_flight(), stats.device_reads_total + stats.slow_gets_total), (0, 0));
+}
+
+#[test]
+fn batches_are_written_while_the_manifest_of_a_checkpoint_is_pending() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut shard, mut log) = open(directory.path(), &["a", "b"], &[]);
+    let mut out = Outputs::new();
+    shard.handle(NOW, replicate("first"), &mut out);
+    while !shard.is_log_idle() {
+        end_turn(&mut shard, &mut log, &mut out);
+    }
+    shard.run(ShardJob::new(Default::default(), drop).after_checkpoint());
+    let mut finish = None;
+    for number in 0..10 {
+        shard.handle(NOW, replicate(&format!("key-{number}")), &mut out);
+        shard.end_turn(NOW, &mut out);
+        for output in core::mem::take(&mut out) {
+            match output {
+                Output::Store(StoreRequest::Checkpoint(table)) => {
+                    shard.store_answered(NOW, StoreAnswer::Applied(table), &mut out);
+                }
+                Output::Store(StoreRequest::Get(reads)) => {
+                    let absent = reads.into_iter().map(|read| (read, Ok(None))).collect();
+                    shard.store_answered(NOW, StoreAnswer::Got(absent), &mut out);
+                }
+                Output::Log(task @ LogTask::Housekeeping(_)) => assert!(finish.replace(task).is_none()),
+                Output::Log(task) => shard.log_done(NOW, run_ready(log.perform(task)), &mut out),
+                _ => {}
+            }
+        }
+    }
+    assert!(Lsn(8) <= shard.store().committed_lsn(), "{}", shard.store().committed_lsn());
+    assert_eq!(shard.store().stats().checkpoints_total, 0);
+    shard.log_done(NOW, run_ready(log.perform(finish.expect("it was applied"))), &mut out);
+    assert_eq!(shard.store().stats().checkpoints_total, 1);
 }

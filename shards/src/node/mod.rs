@@ -363,8 +363,11 @@ impl Node {
         for ((open, inbox), index) in open.into_iter().zip(inboxes).zip(0..) {
             let shard = ShardIndex(index);
             let directory = self.directory.shard_path(index);
-            let disk = ThreadDisk::start(&directory, self.keyring().clone(), &format!("disk-{index}"))
-                .map_err(StartError::Thread)?;
+            let start_disk = |role| {
+                ThreadDisk::start(&directory, self.keyring().clone(), &format!("{role}-{index}"))
+                    .map_err(StartError::Thread)
+            };
+            let (disk, housekeeping_disk) = (start_disk("disk")?, start_disk("manifest")?);
             let reactor = ReactorParts {
                 index: shard,
                 local: Arc::clone(&self.local),
@@ -382,6 +385,7 @@ impl Node {
                 actor: ActorId { node: self.local.node, incarnation: Incarnation(self.incarnation) },
                 directory,
                 disk,
+                housekeeping_disk,
                 open,
                 inbox,
                 listeners: core::mem::take(&mut listeners),

@@ -1,4 +1,4 @@
-//! Asynchronous file access for executors: one thread per shard performs the file operations in order.
+//! Asynchronous file access for executors: one thread per handle performs the file operations in order.
 //!
 //! ```text
 //! executor ──job──► disk-N: pwrite, fdatasync ──outcome, one wake──► executor

@@ -17,7 +17,7 @@ use crate::limits::INBOX_BATCHES_A_TURN;
 use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
 use crate::node::boot::OpenShard;
 use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed};
-use crate::shard::log_loop::log_loop;
+use crate::shard::log_loop::{housekeeping_loop, log_loop};
 use crate::shard::mesh::{Inbound, Inbox, MeshReply};
 use crate::shard::reactor::{Reactor, ReactorParts, SharedReactor, turn_loop};
 use crate::shard::tick::tick_loop;
@@ -33,6 +33,8 @@ pub(crate) struct ExecutorParts {
     pub(crate) directory: PathBuf,
     /// The file I/O handle that the write-ahead log uses for the shard's directory.
     pub(crate) disk: ThreadDisk,
+    /// A handle on the same directory with another thread, for the manifest and for old and new segments.
+    pub(crate) housekeeping_disk: ThreadDisk,
     pub(crate) open: OpenShard,
     pub(crate) inbox: Inbox,
     /// The node's listening sockets, which only shard 0 gets.
@@ -46,6 +48,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     let ExecutorParts { reactor: reactor_parts, open, inbox, listeners, ready, .. } = parts;
     let (index, local) = (reactor_parts.index, &reactor_parts.local);
     let log = ShardLog::resume(parts.disk, &open.recovered, WalLimits::default());
+    let (log, housekeeper) = log.split(parts.housekeeping_disk);
     let driver = rondo_driver::Shard::new(rondo_driver::ShardParts {
         index,
         introduction: Introduction {
@@ -73,6 +76,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
 
     spawn_detached(tick_loop(reactor.clone()));
     spawn_detached(super::wake_timer::wake_loop(reactor.clone()));
+    spawn_detached(housekeeping_loop(reactor.clone(), housekeeper));
     spawn_detached(answer_pump(reactor.clone()));
     spawn_detached(super::device_reads::read_pump(reactor.clone()));
     spawn_detached(reply_pump(reactor.clone(), inbox.clone()));

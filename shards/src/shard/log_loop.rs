@@ -1,13 +1,13 @@
 //! Performs the disk operations that a shard requests for its write-ahead log, and reports their results to the shard.
 
-use rondo_driver::{LogDone, ShardLog};
+use rondo_driver::{LogDone, LogHousekeeper, LogWriter};
 
 use crate::runtime::ThreadDisk;
 use crate::shard::reactor::{Reactor, SharedReactor};
 
-/// Performs the disk operations of the shard's write-ahead log, one at a time, until the shard stops. Returns true if
-/// all appended records are durable.
-pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDisk>) -> bool {
+/// Performs the tasks of the log's writer, one at a time, until the shard stops. Returns true if all
+/// appended records are durable.
+pub(crate) async fn log_loop(reactor: SharedReactor, mut log: LogWriter<ThreadDisk>) -> bool {
     let notify = reactor.with(|reactor| reactor.log_notify.clone());
     loop {
         let Some(task) = reactor.with(|reactor| reactor.log_task.take()) else {
@@ -28,5 +28,18 @@ pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDis
             reactor.peers.send_delay.expire();
             reactor.drive(|driver, now, out| driver.log_done(now, done, out));
         });
+    }
+}
+
+/// Performs the tasks of the log's housekeeper, one at a time, for as long as the executor runs.
+pub(crate) async fn housekeeping_loop(reactor: SharedReactor, mut housekeeper: LogHousekeeper<ThreadDisk>) {
+    let notify = reactor.with(|reactor| reactor.housekeeping_notify.clone());
+    loop {
+        let Some(task) = reactor.with(|reactor| reactor.housekeeping_task.take()) else {
+            notify.wait().await;
+            continue;
+        };
+        let done = housekeeper.perform(task).await;
+        reactor.turn(|reactor| reactor.drive(|driver, now, out| driver.log_done(now, done, out)));
     }
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use flume::Sender;
 use rondo_driver::clients::{Clients, Destination, busy};
-use rondo_driver::{LogTask, Output, Outputs, ReadId};
+use rondo_driver::{HousekeepingTask, LogTask, Output, Outputs, ReadId, WriterTask};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::Event;
 use rondo_protocol::effect::RequestTimings;
@@ -94,8 +94,11 @@ pub(crate) struct Reactor {
     tasks: Sender<TopologyTask>,
     /// The next disk operation for the write-ahead log, such as writing a batch. `log_notify` wakes the task that
     /// performs it.
-    pub(crate) log_task: Option<LogTask>,
+    pub(crate) log_task: Option<WriterTask>,
     pub(crate) log_notify: Rc<Notify>,
+    /// The same for the log's housekeeper.
+    pub(crate) housekeeping_task: Option<HousekeepingTask>,
+    pub(crate) housekeeping_notify: Rc<Notify>,
     /// True during a call into the driver (the shard's I/O-free logic). A panic during such a call terminates the whole
     /// shard, instead of just closing one connection.
     pub(crate) is_inside_core: bool,
@@ -221,6 +224,8 @@ impl Reactor {
             tasks: parts.tasks,
             log_task: None,
             log_notify: Rc::default(),
+            housekeeping_task: None,
+            housekeeping_notify: Rc::default(),
             is_inside_core: false,
             outputs: Outputs::new(),
             listed: Vec::new(),
@@ -336,7 +341,11 @@ impl Reactor {
             Output::Changes { origin, outcome } => self.clients.answer_changes(origin, &outcome, self.now.instant),
             Output::KeyInspected { origin, outcome } => self.inspections.complete(origin.0, outcome),
             Output::Link(action) => self.perform_link(action),
-            Output::Log(task) => {
+            Output::Log(LogTask::Housekeeping(task)) => {
+                self.housekeeping_task = Some(task);
+                self.housekeeping_notify.notify();
+            }
+            Output::Log(LogTask::Writer(task)) => {
                 self.log_task = Some(task);
                 self.log_notify.notify();
             }

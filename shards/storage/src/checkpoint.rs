@@ -15,9 +15,8 @@ use crate::error::StorageError;
 use crate::manifest::Manifest;
 use crate::memtable::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
-use crate::record::Lsn;
 use crate::sorted_store::{SortedStore, SortedStoreError};
-use crate::wal::WalWriter;
+use crate::wal::WalHousekeeper;
 use std::sync::Arc;
 
 /// First half of a checkpoint: writes the frozen memtable `table` to `store`, and blocks until it is durable.
@@ -28,24 +27,25 @@ pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenMemtable>
 
 /// Second half of a checkpoint: replaces the manifest, then removes old log segments. Call it once `table` is durable
 /// in the sorted store, and call [`crate::ShardStore::checkpointed`] afterwards. Failing to remove a segment does not
-/// fail the checkpoint; the next checkpoint or startup removes it.
+/// fail the checkpoint; the next checkpoint or startup removes it. The log may be written meanwhile.
 pub async fn finish_checkpoint<D: Disk>(
-    writer: &mut WalWriter<D>,
+    log: &WalHousekeeper<D>,
     manifest: &mut Manifest,
     table: &FrozenMemtable,
 ) -> Result<(), StorageError> {
-    let first_needed = table.last_lsn().next();
+    let obsolete = log.obsolete_before(table.last_lsn().next());
     let next = Manifest {
         upto: table.last_lsn(),
         hlc_bound: manifest.hlc_bound.max(table.hlc_bound()),
-        first_segment: writer.first_segment_after(first_needed).unwrap_or(Lsn(0)),
-        end: writer.last_lsn(),
+        first_segment: obsolete.first_kept,
+        end: log.last_lsn(),
         is_sealed: false,
         ..manifest.clone()
     };
-    next.write(writer.disk()).await?;
+    let is_early = is_planted(StorageBug::SegmentGoesBeforeManifest) && log.remove(&obsolete).await.is_ok();
+    next.write(log.disk()).await?;
     *manifest = next;
-    if let Err(error) = writer.remove_before(first_needed).await {
+    if !is_early && let Err(error) = log.remove(&obsolete).await {
         tracing::warn!(%error, "cannot delete obsolete write-ahead log segments; retrying after the next memtable \
             flush");
     }
@@ -54,9 +54,9 @@ pub async fn finish_checkpoint<D: Disk>(
 
 /// Records the log's end position in the manifest. Call it when a shard stops cleanly, after its last batch is written.
 /// If the log is later found to be shorter, recovery then reports damage instead of assuming a torn write.
-pub async fn seal_log<D: Disk>(writer: &WalWriter<D>, manifest: &mut Manifest) -> Result<(), StorageError> {
-    let next = Manifest { end: writer.last_lsn(), is_sealed: true, ..manifest.clone() };
-    next.write(writer.disk()).await?;
+pub async fn seal_log<D: Disk>(log: &WalHousekeeper<D>, manifest: &mut Manifest) -> Result<(), StorageError> {
+    let next = Manifest { end: log.last_lsn(), is_sealed: true, ..manifest.clone() };
+    next.write(log.disk()).await?;
     *manifest = next;
     Ok(())
 }

@@ -189,7 +189,7 @@ impl DiskHealth {
     /// Records a successful write. If it may have used the log's reserve (space preallocated for a full disk), the
     /// reserve is marked for reallocation.
     pub fn written(&mut self, attempt: Attempt) {
-        self.busy_since = None;
+        self.end_attempt(attempt);
         self.owes_reserve |= attempt == Attempt::CommitFromReserve;
         if attempt == Attempt::Commit {
             self.refill_after = Duration::ZERO;
@@ -204,7 +204,7 @@ impl DiskHealth {
     /// Records a failed write and schedules a retry. If the disk is full and the write did not try the log's
     /// preallocated reserve, the retry is immediate.
     pub fn refused(&mut self, attempt: Attempt, trouble: DiskTrouble, reason: String, now: Moment) {
-        self.busy_since = None;
+        self.end_attempt(attempt);
         self.refusal = Some((trouble, reason));
         if trouble == DiskTrouble::NoSpace {
             self.owes_reserve = true;
@@ -219,6 +219,11 @@ impl DiskHealth {
             }
             (DiskTrouble::NoSpace, Attempt::Checkpoint) | (DiskTrouble::Failing, _) => self.back_off(now),
         }
+    }
+
+    /// A checkpoint ends beside the log's writer, so its end says nothing about the write in progress.
+    fn end_attempt(&mut self, attempt: Attempt) {
+        self.busy_since.take_if(|_| attempt != Attempt::Checkpoint);
     }
 
     fn back_off(&mut self, now: Moment) {

@@ -94,5 +94,5 @@ pub use store_thread::StoreThread;
 pub use store_worker::{ColdFound, ColdRead, StoreAnswer, StoreRequest, StoreWorker};
 #[cfg(any(test, feature = "testing"))]
 pub use testing::MemorySortedStore;
-pub use wal::{Batch, SegmentId, WalWriter, WriteFailure};
+pub use wal::{Batch, SegmentId, WalHousekeeper, WalWriter, WriteFailure};
 pub use wounds::{Wound, WoundCause, Wounds};

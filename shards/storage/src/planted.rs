@@ -14,6 +14,10 @@ pub enum StorageBug {
     SkipCrc,
     /// Planted bug: a checkpoint is reported as durable, and the log is deleted, before the sorted store has the data.
     DropLogEarly,
+    /// Planted bug: a checkpoint removes old log segments before the manifest that releases them is durable.
+    SegmentGoesBeforeManifest,
+    /// Planted bug: the manifest requires a log segment that the writer is still creating.
+    UnfinishedSegmentNamed,
     /// Planted bug: the manifest is written in place without a sync, and is trusted even if it is damaged.
     TornManifestAccepted,
     /// Planted bug: a failed sync is retried, and the data is considered durable if the retry succeeds.

@@ -15,8 +15,13 @@ use crate::support::{Dice, Shard, small_options, stride};
 const STATES_MIN: usize = 4_000;
 
 fn check_all(life: &Life) -> Result<usize, String> {
+    check_from(life, 0)
+}
+
+/// Checks the power cuts after the first `skipped` changes.
+fn check_from(life: &Life, skipped: usize) -> Result<usize, String> {
     let (trace, mut dice, mut states) = (life.disk.trace(), Dice(1), 0);
-    for (at, cut) in power_cuts(&Files::new(), &trace).step_by(stride()) {
+    for (at, cut) in power_cuts(&Files::new(), &trace).skip(skipped).step_by(stride()) {
         let mark = life.marks.iter().rev().find(|mark| mark.at <= at).expect("there is one at the very beginning");
         let issued = life.marks.iter().find(|mark| at < mark.at).map_or(u64::MAX, |mark| mark.issued);
         for files in cut.states(&mut dice) {
@@ -117,6 +122,45 @@ fn every_step_may_fail_and_nothing_acknowledged_is_lost_and_no_number_left_out()
         }
     }
     assert!(failed * stride() > 100, "{failed} steps");
+}
+
+/// Checks the power cuts during a checkpoint beside a batch that needs a new segment. One of the two tasks makes some
+/// changes first, and then the other one runs alone or in turns with it.
+fn check_interleavings() -> Result<usize, String> {
+    let mut states = 0;
+    let orders = (0..8).map(|lead| (true, lead)).chain([1, 5, 11, 12, 13, 14, 16].map(|lead| (false, lead)));
+    for (case, (writer_leads, lead)) in orders.enumerate() {
+        let mut life = Life::begin();
+        (0..4).for_each(|key| life.put(key, 9000));
+        let (begun, mut turn) = (life.disk.trace_len(), 0);
+        life.checkpoint_beside_put(9000, || {
+            turn += 1;
+            if turn <= lead { writer_leads } else { !writer_leads && (case % 2 == 0 || turn % 2 == 0) }
+        });
+        // These fill the segment, and begin the one that the housekeeper has recycled or prepared.
+        (1..3).for_each(|key| life.put(key, 9000));
+        states += check_from(&life, begun).map_err(|what| format!("case {case}: {what}"))?;
+    }
+    Ok(states)
+}
+
+#[test]
+fn no_power_cut_during_housekeeping_beside_a_batch_loses_what_was_acknowledged() {
+    let states = check_interleavings().unwrap_or_else(|what| panic!("{what}"));
+    println!("{states} states after a power cut were recovered");
+    assert!(states * stride() >= STATES_MIN, "{states} states");
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn the_planted_bugs_of_housekeeping_are_found() {
+    use rondo_storage::planted::{StorageBug, plant};
+    for bug in [StorageBug::SegmentGoesBeforeManifest, StorageBug::UnfinishedSegmentNamed] {
+        plant(Some(bug));
+        let found = check_interleavings();
+        plant(None);
+        println!("{bug:?}: {}", found.expect_err("the bug is found"));
+    }
 }
 
 /// A checkpoint is complete when the manifest records it. A recovery that repeated it would not notice that the store

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use rondo_driver::clients::{ClientGreeting, ClientWork, Clients, ScriptCall};
-use rondo_driver::{DiskLook, ExpectedKey, LogDone, LogTask, Outputs, ShardLog, ShardParts};
+use rondo_driver::{DiskLook, ExpectedKey, LogDone, LogHousekeeper, LogTask, LogWriter, Outputs, ShardLog, ShardParts};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::LinkAction;
@@ -49,9 +49,8 @@ pub struct SimShard {
     pub driver: rondo_driver::Shard,
     pub clients: Clients,
     pub outbox: PeerOutbox,
-    /// The log writer. It is moved into `log_work` while a task runs.
-    log: Option<Box<ShardLog<SimDisk>>>,
-    log_work: Option<Work<(Box<ShardLog<SimDisk>>, LogDone)>>,
+    writer: LogHalf<LogWriter<SimDisk>>,
+    housekeeper: LogHalf<LogHousekeeper<SimDisk>>,
     pub worker: StoreWorker,
     /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
@@ -59,6 +58,28 @@ pub struct SimShard {
     sorted: SharedStore,
     disk: SimDisk,
     outputs: Outputs,
+}
+
+/// The writer or the housekeeper of a log. It is moved into `work` while a task runs.
+struct LogHalf<T> {
+    idle: Option<Box<T>>,
+    work: Option<Work<(Box<T>, LogDone)>>,
+}
+
+impl<T> LogHalf<T> {
+    fn new(half: T) -> LogHalf<T> {
+        LogHalf { idle: Some(Box::new(half)), work: None }
+    }
+
+    fn begin(&mut self, work: impl FnOnce(Box<T>) -> Work<(Box<T>, LogDone)>) {
+        self.work = Some(work(self.idle.take().expect("it has one task at a time")));
+    }
+
+    fn poll(&mut self) -> Option<LogDone> {
+        let (half, done) = poll(self.work.as_mut()?)?;
+        (self.idle, self.work) = (Some(half), None);
+        Some(done)
+    }
 }
 
 /// A shard's command to a peer connection.
@@ -122,7 +143,7 @@ impl SimShard {
     ) -> SimShard {
         let place = PeerShard { node: parts.actor.node, shard: parts.index };
         let shards = parts.introduction.shards;
-        let log = ShardLog::resume(disk.clone(), &parts.recovered, limits);
+        let (writer, housekeeper) = ShardLog::resume(disk.clone(), &parts.recovered, limits).split(disk.clone());
         let mut driver = rondo_driver::Shard::new(parts);
         driver.watch_appends();
         let mut clients = Clients::new(place.shard, CONNECTIONS_MAX);
@@ -132,8 +153,8 @@ impl SimShard {
             driver,
             clients,
             outbox: PeerOutbox::default(),
-            log: Some(Box::new(log)),
-            log_work: None,
+            writer: LogHalf::new(writer),
+            housekeeper: LogHalf::new(housekeeper),
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             task: None,
             is_compaction_planned: false,
@@ -407,17 +428,24 @@ impl SimShard {
     }
 
     fn begin_log(&mut self, task: LogTask) {
-        let mut log = self.log.take().expect("the log has one task at a time");
-        self.log_work = Some(Box::pin(async move {
-            let done = log.perform(task).await;
-            (log, done)
-        }));
+        match task {
+            LogTask::Writer(task) => self.writer.begin(|mut writer| {
+                Box::pin(async move {
+                    let done = writer.perform(task).await;
+                    (writer, done)
+                })
+            }),
+            LogTask::Housekeeping(task) => self.housekeeper.begin(|mut housekeeper| {
+                Box::pin(async move {
+                    let done = housekeeper.perform(task).await;
+                    (housekeeper, done)
+                })
+            }),
+        }
     }
 
     fn poll_log(&mut self) -> Option<LogDone> {
-        let (log, done) = poll(self.log_work.as_mut()?)?;
-        (self.log, self.log_work) = (Some(log), None);
-        Some(done)
+        self.writer.poll().or_else(|| self.housekeeper.poll())
     }
 
     /// Adds the appended objects to `output`, and checks that a full disk accepts only tombstones.

@@ -2,12 +2,12 @@
 //!
 //! A segment consists of two header pages and batches. Each batch begins on a page boundary and is synced before the
 //! next one is written. Only the last batch can therefore be torn; a bad batch before a good one is damage. `format`
-//! encodes and decodes, `segment` reads, `writer` writes, `removal` removes old segments, and `reserve` keeps space for
-//! a full disk.
+//! encodes and decodes, `segment` reads, `writer` writes, `housekeeper` removes old segments and prepares the next
+//! one, and `reserve` keeps space for a full disk.
 
 mod batch;
 pub(crate) mod format;
-mod removal;
+mod housekeeper;
 mod reserve;
 mod segment;
 mod writer;
@@ -15,6 +15,7 @@ mod writer;
 pub use batch::Batch;
 pub(crate) use batch::PendingRecord;
 pub(crate) use format::{DATA_AT, RecordHead, SegmentHeader};
+pub use housekeeper::WalHousekeeper;
 pub(crate) use reserve::{create_anew, make_reserve};
 pub(crate) use segment::SegmentReader;
 pub use segment::{SegmentEnd, check_segment};
@@ -26,7 +27,7 @@ use crate::record::Lsn;
 pub const WAL_DIR: &str = "wal";
 /// The path of a segment that is being created; the file is renamed when its header is durable.
 pub(crate) const NEW_PATH: &str = "wal/new";
-/// The path of the spare segment: an old log segment that is kept for reuse.
+/// The path of the spare segment: an old segment or a preallocated file, which becomes the next segment.
 pub(crate) const SPARE_PATH: &str = "wal/spare";
 /// The path of the reserve: a segment preallocated for use on a full disk.
 pub const RESERVE_PATH: &str = "wal/reserve";

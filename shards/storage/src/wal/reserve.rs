@@ -15,16 +15,21 @@ pub(crate) async fn make_reserve<D: Disk>(disk: &D, bytes: u64) -> Result<bool, 
 }
 
 async fn make<D: Disk>(disk: &D, bytes: u64) -> Result<(), StorageError> {
-    let file = create_anew(disk, RESERVE_PATH).await?;
+    make_file(disk, RESERVE_PATH, bytes).await?;
+    disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", RESERVE_PATH))
+}
+
+/// Creates a file of `bytes` preallocated bytes. Its length is durable afterwards, but its name is not.
+pub(super) async fn make_file<D: Disk>(disk: &D, path: &str, bytes: u64) -> Result<(), StorageError> {
+    let file = create_anew(disk, path).await?;
     let outcome = async {
-        file.preallocate(bytes).await.map_err(StorageError::io("allocate space for", RESERVE_PATH))?;
-        file.sync_data().await.map_err(StorageError::io("sync", RESERVE_PATH))
+        file.preallocate(bytes).await.map_err(StorageError::io("allocate space for", path))?;
+        file.sync_data().await.map_err(StorageError::io("sync", path))
     };
     let outcome = outcome.await;
     // Ignore errors from closing the file, because it holds no data that could be lost.
     let _ = file.close().await;
-    outcome?;
-    disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", RESERVE_PATH))
+    outcome
 }
 
 /// Creates the file at `path`, replacing any file that an earlier attempt left there.

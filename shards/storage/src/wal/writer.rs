@@ -16,11 +16,12 @@
 
 use super::batch::Batch;
 use super::format::{DATA_AT, SegmentHeader};
+use super::housekeeper::{SharedLogFiles, Spare, WalHousekeeper};
 use super::reserve::{create_anew, make_reserve};
 use super::{NEW_PATH, RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError};
-use crate::limits::{AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, PAGE_BYTES, WalLimits};
+use crate::limits::{AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, PAGE_BYTES, RESERVE_KEPT_PART, SPARE_WANTED_PART, WalLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 
@@ -49,7 +50,7 @@ pub struct WriteFailure {
 }
 
 #[derive(Debug)]
-pub(super) struct OpenSegment<F> {
+struct OpenSegment<F> {
     file: F,
     path: String,
     salt: u64,
@@ -81,16 +82,13 @@ impl<F> OpenSegment<F> {
 /// Writes batches, one at a time, each durable before the next.
 #[derive(Debug)]
 pub struct WalWriter<D: Disk> {
-    pub(super) disk: D,
-    pub(super) limits: WalLimits,
-    pub(super) position: WalPosition,
-    pub(super) open: Option<OpenSegment<D::File>>,
-    /// The log segments that can be recycled once they are obsolete. A segment qualifies if it has the standard length,
-    /// and this writer has filled it without errors.
-    pub(super) filled: Vec<SegmentId>,
-    /// True if a spare segment durably exists at [`SPARE_PATH`].
-    pub(super) has_spare: bool,
-    pub(super) keeps_spare: bool,
+    disk: D,
+    limits: WalLimits,
+    shard: u16,
+    salt: u64,
+    reserve_bytes: u64,
+    files: SharedLogFiles,
+    open: Option<OpenSegment<D::File>>,
     /// True if the writer has abandoned a segment after an error. The records of the next segment then supersede any
     /// records with the same LSNs at the end of the abandoned one.
     replaces: bool,
@@ -102,9 +100,15 @@ pub struct WalWriter<D: Disk> {
 impl<D: Disk> WalWriter<D> {
     /// Creates a writer that continues the log at `position`. The first batch starts a new segment.
     pub fn resume(disk: D, position: WalPosition, limits: WalLimits) -> WalWriter<D> {
-        let (open, filled, has_spare, keeps_spare) = (None, Vec::new(), false, true);
-        let (replaces, is_writing) = (false, false);
-        WalWriter { disk, limits, position, open, filled, has_spare, keeps_spare, replaces, is_writing }
+        let WalPosition { shard, salt, next_lsn, segments, reserve_bytes } = position;
+        let (files, open, replaces, is_writing) = (SharedLogFiles::new(segments, next_lsn), None, false, false);
+        WalWriter { disk, limits, shard, salt, reserve_bytes, files, open, replaces, is_writing }
+    }
+
+    /// Creates the housekeeper of this log, which may work at the same time as the writer. `disk` is a handle on the
+    /// same directory. A log must not have two housekeepers at work.
+    pub fn housekeeper(&self, disk: D) -> WalHousekeeper<D> {
+        WalHousekeeper { disk, segment_bytes: self.limits.segment_bytes, files: self.files.clone(), keeps_spare: true }
     }
 
     /// Writes and syncs the batch. Returns the LSN of its last record, up to which the log is then durable. After a
@@ -124,19 +128,21 @@ impl<D: Disk> WalWriter<D> {
     }
 
     async fn write_with(&mut self, batch: Batch, may_use_reserve: bool) -> Result<Lsn, WriteFailure> {
-        assert_eq!(batch.first_lsn(), self.position.next_lsn, "batches are written in order");
+        assert_eq!(batch.first_lsn(), self.files.lock().next_lsn, "batches are written in order");
         if core::mem::replace(&mut self.is_writing, true) {
             let error = StorageError::Poisoned { first: "an earlier write to the log was interrupted".to_owned() };
             return Err(WriteFailure { batch, error });
         }
+        self.files.lock().is_in_use = true;
         let outcome = self.write_synced(&batch, may_use_reserve).await;
         if outcome.is_err() {
             self.give_up_segment().await;
         }
         self.is_writing = false;
+        self.files.lock().is_in_use = self.open.is_some();
         match outcome {
             Ok(()) => {
-                self.position.next_lsn = batch.last_lsn().next();
+                self.files.lock().next_lsn = batch.last_lsn().next();
                 Ok(batch.last_lsn())
             }
             Err(error) => Err(WriteFailure { batch, error }),
@@ -168,7 +174,7 @@ impl<D: Disk> WalWriter<D> {
         self.replaces = true;
         let _ = open.file.close().await;
         if open.offset == DATA_AT as u64 && self.disk.remove(&open.path).await.is_ok() {
-            self.position.segments.pop();
+            self.files.lock().segments.pop();
         }
     }
 
@@ -178,17 +184,18 @@ impl<D: Disk> WalWriter<D> {
             // The segment is already durable, so an error of the close does not matter.
             let _ = full.file.close().await;
             if full.bytes == self.limits.segment_bytes {
-                self.filled.extend(self.position.segments.last());
+                let files = &mut *self.files.lock();
+                files.filled.extend(files.segments.last());
             }
         }
         let needed = bytes + DATA_AT as u64;
         let wanted = self.limits.segment_bytes.max(needed);
         match self.make_segment(wanted).await {
             Err(error) if may_use_reserve && error.trouble() == DiskTrouble::NoSpace => {
-                if self.position.reserve_bytes < needed {
+                if self.reserve_bytes < needed {
                     return Err(error);
                 }
-                let bytes = core::mem::take(&mut self.position.reserve_bytes);
+                let bytes = core::mem::take(&mut self.reserve_bytes);
                 let file = self.disk.open(RESERVE_PATH).await.map_err(StorageError::io("open", RESERVE_PATH))?;
                 self.name_segment(file, RESERVE_PATH, bytes, false).await
             }
@@ -197,9 +204,15 @@ impl<D: Disk> WalWriter<D> {
     }
 
     async fn make_segment(&mut self, bytes: u64) -> Result<(), StorageError> {
-        if bytes == self.limits.segment_bytes && core::mem::take(&mut self.has_spare) {
-            let file = self.disk.open(SPARE_PATH).await.map_err(StorageError::io("open", SPARE_PATH))?;
-            return self.name_segment(file, SPARE_PATH, bytes, true).await;
+        if bytes == self.limits.segment_bytes
+            && let Some(is_reused) = self.files.claim_ready_spare()
+        {
+            let outcome = match self.disk.open(SPARE_PATH).await {
+                Ok(file) => self.name_segment(file, SPARE_PATH, bytes, is_reused).await,
+                Err(error) => Err(StorageError::io("open", SPARE_PATH)(error)),
+            };
+            self.files.lock().spare = Spare::Absent;
+            return outcome;
         }
         let file = create_anew(&self.disk, NEW_PATH).await?;
         let outcome = match file.preallocate(bytes).await {
@@ -227,13 +240,13 @@ impl<D: Disk> WalWriter<D> {
         bytes: u64,
         is_reused: bool,
     ) -> Result<(), StorageError> {
-        let first = self.position.next_lsn;
-        let same_first = self.position.segments.last().filter(|last| last.first == first);
+        let first = self.files.lock().next_lsn;
+        let same_first = self.files.lock().segments.last().copied().filter(|last| last.first == first);
         let id = SegmentId { first, attempt: same_first.map_or(0, |last| last.attempt.wrapping_add(1)) };
         // Give each segment its own salt, even within one writer, because a later segment may reuse the file of an
         // earlier one.
-        let salt = self.position.salt.wrapping_add(first.0).wrapping_add(u64::from(id.attempt) << 48);
-        let (shard, replaces) = (self.position.shard, self.replaces);
+        let salt = self.salt.wrapping_add(first.0).wrapping_add(u64::from(id.attempt) << 48);
+        let (shard, replaces) = (self.shard, self.replaces);
         let header = SegmentHeader { shard, first_lsn: first, salt, bytes, replaces, is_reused };
         let mut pages = self.disk.buffer(DATA_AT + PAGE_BYTES);
         let (head, terminator) = pages.split_at_mut(DATA_AT);
@@ -245,7 +258,7 @@ impl<D: Disk> WalWriter<D> {
         let name = id.path();
         self.disk.rename(path, &name).await.map_err(StorageError::io("name", &name))?;
         // Register the segment immediately: its file name is now in use, even if the next steps fail.
-        self.position.segments.push(id);
+        self.files.lock().segments.push(id);
         if !is_planted(StorageBug::SkipDirSync) {
             self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", &name))?;
         }
@@ -258,13 +271,41 @@ impl<D: Disk> WalWriter<D> {
     /// afterwards. Lack of space is not an error.
     pub async fn refill_reserve(&mut self) -> Result<bool, StorageError> {
         let bytes = self.limits.reserve_bytes;
-        if bytes == 0 || self.position.reserve_bytes >= bytes {
-            return Ok(self.position.reserve_bytes > 0);
+        if bytes == 0 || self.reserve_bytes >= bytes {
+            return Ok(self.reserve_bytes > 0);
         }
-        self.position.reserve_bytes = 0;
+        self.reserve_bytes = 0;
         let is_there = make_reserve(&self.disk, bytes).await?;
-        self.position.reserve_bytes = if is_there { bytes } else { 0 };
+        self.reserve_bytes = if is_there { bytes } else { 0 };
         Ok(is_there)
+    }
+
+    /// Frees disk space by deleting the spare log segment. If there is no spare and `lends_reserve` is true, halves the
+    /// log's preallocated reserve instead. Returns true if the reserve has shrunk.
+    pub async fn give_room(&mut self, lends_reserve: bool) -> Result<bool, StorageError> {
+        if self.files.claim_ready_spare().is_some() {
+            let removed = self.disk.remove(SPARE_PATH).await;
+            self.files.lock().spare = Spare::Absent;
+            return removed.map(|()| false).map_err(StorageError::io("remove", SPARE_PATH));
+        }
+        let before = self.reserve_bytes;
+        let kept = (before / 2).next_multiple_of(PAGE_BYTES as u64);
+        if !lends_reserve || before <= kept || kept < self.limits.reserve_bytes / RESERVE_KEPT_PART {
+            return Ok(false);
+        }
+        self.reserve_bytes = 0;
+        self.disk.remove(RESERVE_PATH).await.map_err(StorageError::io("remove", RESERVE_PATH))?;
+        let is_there = make_reserve(&self.disk, kept).await?;
+        self.reserve_bytes = if is_there { kept } else { 0 };
+        Ok(true)
+    }
+
+    /// The open segment, if it is nearly full and no spare is ready to follow it. The caller should then call
+    /// [`WalHousekeeper::prepare_spare`].
+    pub fn ending_segment(&self) -> Option<SegmentId> {
+        self.open.as_ref().filter(|open| open.bytes - open.offset <= open.bytes / SPARE_WANTED_PART)?;
+        let files = self.files.lock();
+        files.segments.last().copied().filter(|_| files.spare == Spare::Absent)
     }
 
     pub fn disk(&self) -> &D {
@@ -273,11 +314,11 @@ impl<D: Disk> WalWriter<D> {
 
     /// The LSN of the last durable record.
     pub fn last_lsn(&self) -> Lsn {
-        Lsn(self.position.next_lsn.0.saturating_sub(1))
+        Lsn(self.files.lock().next_lsn.0.saturating_sub(1))
     }
 
     pub fn segments(&self) -> usize {
-        self.position.segments.len()
+        self.files.lock().segments.len()
     }
 }
 

@@ -7,6 +7,8 @@ use super::{Dice, Seen, Shard, small_options};
 use rondo_storage::{MemorySortedStore, StorageError, finish_checkpoint, run_ready, write_checkpoint};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::pin::pin;
+use std::task::{Context, Waker};
 
 /// The number of keys in the workload.
 pub const KEYS: u64 = 12;
@@ -135,8 +137,8 @@ impl Life {
         write_checkpoint(&mut self.sorted, &frozen).expect("memory does not fail");
         self.mark();
         for left in (0..tries).rev() {
-            let Shard { writer, recovered, .. } = &mut self.shard;
-            match run_ready(finish_checkpoint(writer, &mut recovered.manifest, &frozen)) {
+            let Shard { housekeeper, recovered, .. } = &mut self.shard;
+            match run_ready(finish_checkpoint(housekeeper, &mut recovered.manifest, &frozen)) {
                 Ok(()) => break,
                 Err(error) if left == 0 => return Err(error),
                 Err(_) => {}
@@ -144,6 +146,41 @@ impl Life {
         }
         self.shard.recovered.store.checkpointed(frozen.last_lsn());
         Ok(())
+    }
+
+    /// Runs a checkpoint and prepares the next segment, while the writer writes one batch of `bytes` bytes. Each call of
+    /// `is_writers_turn` selects which of the two makes the next change on the disk.
+    pub fn checkpoint_beside_put(&mut self, bytes: usize, mut is_writers_turn: impl FnMut() -> bool) {
+        let frozen = self.shard.recovered.store.freeze().expect("there are records");
+        write_checkpoint(&mut self.sorted, &frozen).expect("memory does not fail");
+        self.append(0, bytes);
+        self.mark();
+        let (disk, Shard { writer, housekeeper, recovered }) = (&self.disk, &mut self.shard);
+        let batch = recovered.store.take_batch().expect("one was appended");
+        let (mut written, mut is_finished) = (None, false);
+        disk.set_yielding(true);
+        {
+            let mut write = pin!(writer.write(batch));
+            let mut finish = pin!(async {
+                finish_checkpoint(housekeeper, &mut recovered.manifest, &frozen).await.expect("finished");
+                housekeeper.prepare_spare().await.expect("prepared");
+            });
+            let context = &mut Context::from_waker(Waker::noop());
+            while written.is_none() || !is_finished {
+                if written.is_some() || !is_finished && !is_writers_turn() {
+                    is_finished = finish.as_mut().poll(context).is_ready();
+                } else if let std::task::Poll::Ready(upto) = write.as_mut().poll(context) {
+                    written = Some((upto.expect("written"), disk.trace_len()));
+                }
+            }
+        }
+        disk.set_yielding(false);
+        let (upto, at) = written.expect("the loop has waited for it");
+        recovered.store.committed(upto);
+        recovered.store.checkpointed(frozen.last_lsn());
+        self.acknowledged.extend(self.appended.drain(..));
+        self.mark();
+        self.marks.last_mut().expect("just made").at = at;
     }
 
     /// Restarts the shard without a power cut.
@@ -196,7 +233,7 @@ pub fn eventful() -> Life {
     // As on a full disk: free the spare segment first, then half of the reserve.
     assert!(!run_ready(life.shard.writer.give_room(true)).expect("no trouble"));
     assert!(run_ready(life.shard.writer.give_room(true)).expect("no trouble"));
-    life.shard.writer.keep_spare(false);
+    life.shard.housekeeper.keep_spare(false);
     life.put(1, 50);
     life.remove(9);
     life.commit(4, false).expect("written");

@@ -7,7 +7,7 @@ pub mod traced;
 use crate::keyring;
 use rondo_storage::{
     Disk, Engine, LogRecord, Lsn, OpenShard, ReadResult, RecoverOptions, Recovered, SortedStore, StdDisk, StorageError,
-    StoreConfig, StoreLimits, WalLimits, WalWriter, open_shard, recover, run_ready, seal_log,
+    StoreConfig, StoreLimits, WalHousekeeper, WalLimits, WalWriter, open_shard, recover, run_ready, seal_log,
 };
 use std::path::Path;
 use traced::TracedDisk;
@@ -59,6 +59,7 @@ pub enum Seen {
 pub struct Shard<D: Disk = TracedDisk> {
     pub recovered: Recovered,
     pub writer: WalWriter<D>,
+    pub housekeeper: WalHousekeeper<D>,
 }
 
 impl Shard<StdDisk> {
@@ -76,7 +77,8 @@ impl<D: Disk> Shard<D> {
     }
 
     fn resume(disk: D, recovered: Recovered, wal: WalLimits) -> Shard<D> {
-        Shard { writer: WalWriter::resume(disk, recovered.position.clone(), wal), recovered }
+        let writer = WalWriter::resume(disk.clone(), recovered.position.clone(), wal);
+        Shard { housekeeper: writer.housekeeper(disk), writer, recovered }
     }
 
     /// Appends without writing.
@@ -145,14 +147,14 @@ impl<D: Disk> Shard<D> {
     }
 
     pub fn seal(&mut self) -> Result<(), StorageError> {
-        run_ready(seal_log(&self.writer, &mut self.recovered.manifest))
+        run_ready(seal_log(&self.housekeeper, &mut self.recovered.manifest))
     }
 
     /// A whole checkpoint, if there is something to write.
     pub fn checkpoint(&mut self, sorted: &mut dyn SortedStore) -> Result<(), StorageError> {
         let Some(frozen) = self.recovered.store.freeze() else { return Ok(()) };
         rondo_storage::write_checkpoint(sorted, &frozen)?;
-        run_ready(rondo_storage::finish_checkpoint(&mut self.writer, &mut self.recovered.manifest, &frozen))?;
+        run_ready(rondo_storage::finish_checkpoint(&self.housekeeper, &mut self.recovered.manifest, &frozen))?;
         self.recovered.store.take_filter(sorted.filter());
         self.recovered.store.checkpointed(frozen.last_lsn());
         Ok(())

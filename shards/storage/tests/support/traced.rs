@@ -11,6 +11,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 
 pub type Files = BTreeMap<String, Vec<u8>>;
 
@@ -33,6 +34,7 @@ struct State {
     touched_after_failure: bool,
     /// The limit on the total size of all files, in bytes; `None`: unlimited.
     capacity: Option<usize>,
+    is_yielding: bool,
 }
 
 impl State {
@@ -92,6 +94,17 @@ impl TracedDisk {
     /// Sets the capacity of the disk, in bytes.
     pub fn limit(&self, bytes: usize) {
         self.state().capacity = Some(bytes);
+    }
+
+    /// While this is set, the future of each change is pending once before it acts, so that a test can interleave two
+    /// tasks.
+    pub fn set_yielding(&self, is_yielding: bool) {
+        self.state().is_yielding = is_yielding;
+    }
+
+    async fn before_change(&self) {
+        let mut yields = self.state().is_yielding;
+        std::future::poll_fn(|_| if std::mem::take(&mut yields) { Poll::Pending } else { Poll::Ready(()) }).await;
     }
 
     /// Makes the `step`-th change from now (0 is the next) fail with `kind`.
@@ -225,6 +238,7 @@ impl Disk for TracedDisk {
     }
 
     async fn create(&self, path: &str) -> io::Result<TracedFile> {
+        self.before_change().await;
         let mut state = self.state();
         if state.names.contains_key(path) {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists));
@@ -248,6 +262,7 @@ impl Disk for TracedDisk {
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.before_change().await;
         let mut state = self.state();
         state.step()?;
         let file = state.names.remove(from).ok_or(io::Error::from(io::ErrorKind::NotFound))?;
@@ -257,6 +272,7 @@ impl Disk for TracedDisk {
     }
 
     async fn remove(&self, path: &str) -> io::Result<()> {
+        self.before_change().await;
         let mut state = self.state();
         if !state.names.contains_key(path) {
             return Err(io::Error::from(io::ErrorKind::NotFound));
@@ -279,6 +295,7 @@ impl Disk for TracedDisk {
     }
 
     async fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        self.before_change().await;
         let mut state = self.state();
         state.step()?;
         state.trace.push(Change::SyncDir { dir: dir.to_owned() });
@@ -367,6 +384,7 @@ impl DiskFile for TracedFile {
     type Buffer = Vec<u8>;
 
     async fn write_at(&self, mut buffer: Vec<u8>, offset: u64) -> io::Result<()> {
+        self.0.file().disk.before_change().await;
         assert!(buffer.len().is_multiple_of(PAGE_BYTES) && offset.is_multiple_of(PAGE_BYTES as u64), "not on pages");
         self.0.write(&mut buffer, offset)
     }
@@ -378,10 +396,12 @@ impl DiskFile for TracedFile {
     }
 
     async fn sync_data(&self) -> io::Result<()> {
+        self.0.file().disk.before_change().await;
         self.0.file().sync_data()
     }
 
     async fn preallocate(&self, bytes: u64) -> io::Result<()> {
+        self.0.file().disk.before_change().await;
         self.0.preallocate(bytes)
     }
 
