@@ -30,6 +30,13 @@ pub(crate) struct KeyLoad {
     others: Vec<Ticket>,
 }
 
+impl KeyLoad {
+    /// The writer for which the load was started.
+    pub(crate) fn first(&self) -> Ticket {
+        self.first
+    }
+}
+
 /// Runs the write operation of `ticket` immediately, or queues it until its key is loaded.
 pub(crate) fn begin(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     begin_knowing(ticket, None, operations, cx);

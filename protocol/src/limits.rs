@@ -422,36 +422,25 @@ pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 /// The interval between full Merkle tree comparisons with another replica. They are used while incremental repair is
 /// impossible, because this shard has no position in that replica's log to resume from.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
-/// The default rate at which a shard reads and merges data for repair, in bytes per second. This takes about a tenth of
-/// one CPU core.
-pub const REPAIR_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(32 * 1024 * 1024).expect("it is more than 0");
-/// The cost, in bytes, that the repair rate limiter charges for reading an object, in addition to the object's size. It
-/// stands for a few microseconds of work.
-pub const READ_COST_BYTES: u64 = 1024;
-/// The fixed cost, in bytes, that the repair rate limiter charges for reading only an object's digest. The key's length
-/// is charged on top. The cost equals the size of the object's entry in a scan summary. At the default repair rate, an
-/// idle shard can list about 350,000 keys a second.
-pub const LIST_COST_BYTES: u64 = 64;
-/// The fixed cost, in bytes, that the repair rate limiter charges for merging an object, on top of the object's size.
-/// It represents 25 microseconds of work: the lookup, the log append and the memtable insert.
-pub const MERGE_COST_BYTES: u64 = 8 * 1024;
-/// The cost, in bytes, that the repair rate limiter charges for removing a key of a dropped keyspace. It represents a
-/// few microseconds of work on the log, the memtable and the checkpoint. A removal needs no lookup.
-pub const REMOVE_COST_BYTES: u64 = 1024;
-/// The cost, in bytes, that the repair rate limiter charges for storing a bulk-copied object without a merge, in
-/// addition to the object's size.
-pub const INGEST_COST_BYTES: u64 = 1024;
+/// The bytes that a scan reads for each key in addition to the key itself: the size of its entry in a run's index.
+pub const SCANNED_ENTRY_BYTES: u64 = 64;
+/// The least time for each step of repair while requests keep the core busy. A step takes a few tenths of a millisecond,
+/// so repair then uses at most about a quarter of the core.
+pub const REPAIR_BUSY_STEP_TIME: Duration = Duration::from_millis(2);
+/// The least time for removing one hint or one key of a dropped keyspace. At this rate the removals fill a memtable in
+/// about a second, which is several times as long as its checkpoint takes.
+pub const REMOVAL_TIME: Duration = Duration::from_micros(10);
+/// The longest pause of repair for the device's rate limit. An answer with several pauses must still arrive within
+/// [`PULL_ANSWER_MIN`].
+pub const REPAIR_DEVICE_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The page size of a fill while the device or the core limits repair, in bytes. Reading it delays a get by about a
+/// quarter of a millisecond.
+pub const FILL_PAGE_BYTES_LIMITED: usize = 128 * 1024;
 /// The burst allowance of the repair rate limiter, as a duration. Repair pauses once it is this far ahead of its
 /// allowed rate. The burst is short, because client requests wait while repair works.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);
 /// The CPU load of a shard, in percent, above which repair slows down, because client requests start to queue.
 pub const BUSY_PERCENT: u8 = 80;
-/// The largest factor by which load may slow repair down from its configured rate. The limit ensures that a lost disk
-/// is eventually refilled.
-pub const PACE_LEAST_SHARE: u64 = 4;
-/// Sets how quickly repair speeds up after being throttled under load. Each time the shard is measured as not busy, the
-/// rate rises by the full rate divided by this number. Returning to the full rate takes a few seconds.
-pub const PACE_STEPS: u64 = 32;
 /// The divisor that caps one replica group's share of the hint space, so that hints for one failed replica cannot fill
 /// it. A replica group is the set of keys with the same virtual node and replication factor.
 pub const HINT_VNODE_PART: u64 = 16;

@@ -272,6 +272,10 @@ impl Merge {
         &self.key
     }
 
+    pub(crate) fn is_pulled(&self) -> bool {
+        matches!(self.merge_source, MergeSource::Pull(_))
+    }
+
     /// Merges the received object with the stored one (`current`). Appends the result to the log if it differs from the
     /// stored object.
     pub(crate) fn apply(

@@ -246,7 +246,7 @@ impl ShardCore {
             watches: watches as u64,
             watch_bytes: watch_bytes as u64,
             fingerprint_bytes: repair.fingerprints.bytes() as u64,
-            fill_bytes_a_second: repair.fill_rate(),
+            fill_bytes_a_second: repair.rate_limiter.fill_rate(),
             hint_bytes: repair.hints.bytes(),
             hint_bytes_max: repair.hints.bytes_max(),
             vnodes_wounded: repair.wounds.vnodes().len() as u64,
@@ -364,7 +364,25 @@ impl ShardCore {
     /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the CPU core
     /// is busy.
     pub fn set_load(&mut self, busy_percent: u8) {
-        self.state.repair.adapt_rate(busy_percent);
+        self.state.repair.rate_limiter.set_load(busy_percent);
+    }
+
+    /// Returns the bytes that repair has scanned and received since the last call. The caller charges them to the
+    /// device, and passes the resulting pause to [`ShardCore::pause_repair`].
+    pub fn take_repair_bytes(&mut self) -> u64 {
+        self.state.repair.rate_limiter.take_device_bytes()
+    }
+
+    /// Makes the next steps of repair wait until `pause` has passed.
+    pub fn pause_repair(&mut self, pause: core::time::Duration, now: Instant) {
+        self.state.repair.rate_limiter.pause_for_device(pause, now);
+    }
+
+    /// True if the load identified by `ticket` was started to merge an object that repair has fetched.
+    pub fn is_repair_load(&mut self, ticket: Ticket) -> bool {
+        let Some(Operation::KeyLoad(load)) = self.operations.get_mut(ticket) else { return false };
+        let first = load.first();
+        matches!(self.operations.get_mut(first), Some(Operation::Merge(merge)) if merge.is_pulled())
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use rondo_protocol::limits::{HINT_BYTES_SHARD_MAX, REPAIR_BYTES_A_SECOND, SWEEP_INTERVAL};
+use rondo_protocol::limits::{HINT_BYTES_SHARD_MAX, SWEEP_INTERVAL};
 use serde::{Deserialize, Serialize};
 use toml::Value;
 
@@ -110,7 +110,7 @@ impl Default for Keys {
             filter_mib: None,
             engine: "sled".to_owned(),
             disk_free_min_mib: 256,
-            repair_mib_per_second: (REPAIR_BYTES_A_SECOND.get() >> 20) as i64,
+            repair_mib_per_second: 0,
             fill_mib_per_second: 0,
             hint_mib: (HINT_BYTES_SHARD_MAX >> 20) as i64,
             sweep_interval_seconds: SWEEP_INTERVAL.as_secs() as i64,
@@ -136,7 +136,7 @@ impl Keys {
             ("memtable-mib", &mut self.memtable_mib, 1..=4096),
             ("store-cache-mib", &mut self.store_cache_mib, 8..=1 << 20),
             ("disk-free-min-mib", &mut self.disk_free_min_mib, 0..=1 << 20),
-            ("repair-mib-per-second", &mut self.repair_mib_per_second, 1..=1 << 16),
+            ("repair-mib-per-second", &mut self.repair_mib_per_second, 0..=1 << 16),
             ("fill-mib-per-second", &mut self.fill_mib_per_second, 0..=1 << 20),
             ("hint-mib", &mut self.hint_mib, 0..=1 << 20),
             ("sweep-interval-seconds", &mut self.sweep_interval_seconds, 1..=7 * 86400),

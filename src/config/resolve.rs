@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rondo_command_line::expand_home;
-use rondo_protocol::limits::{NODE_FILL_BYTES_A_SECOND, REPAIR_BYTES_A_SECOND};
+use rondo_protocol::limits::NODE_FILL_BYTES_A_SECOND;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::VNodeBits;
 use rondo_shards::{
@@ -110,7 +110,7 @@ pub(crate) fn resolve(
         }),
         disk_free_min_bytes: mib(keys.disk_free_min_mib) as u64,
         repair: RepairLimits {
-            repair_bytes_a_second: NonZeroU64::new(mib(keys.repair_mib_per_second) as u64).expect("at least 1 MiB"),
+            repair_bytes_a_second: NonZeroU64::new(mib(keys.repair_mib_per_second) as u64).unwrap_or(NonZeroU64::MAX),
             fill_bytes_a_second: fill_rate(&keys, shards),
             hint_bytes_max: mib(keys.hint_mib) as u64,
             sweep_interval: Duration::from_secs(keys.sweep_interval_seconds as u64),
@@ -141,12 +141,15 @@ pub(crate) fn resolve(
 }
 
 /// Returns the rate limit for streaming whole ranges to an empty replica (a "fill"), in bytes per second per shard. If
-/// no fill rate is configured but the repair rate was changed, the repair rate is used.
+/// no fill rate is configured but a repair rate is, the repair rate is used.
 fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
+    /// The least default rate of a shard. As a repair rate it does not apply to fills, because many configuration files
+    /// state it without meaning to limit them.
+    const USUAL: u64 = 32 << 20;
     let (repair, shards) = (keys.repair_mib_per_second.unsigned_abs() << 20, u64::from(shards.get()));
     let rate = match keys.fill_mib_per_second.unsigned_abs() << 20 {
-        0 if repair != REPAIR_BYTES_A_SECOND.get() => repair,
-        0 => repair.max(NODE_FILL_BYTES_A_SECOND.get() / shards),
+        0 if repair != 0 && repair != USUAL => repair,
+        0 => USUAL.max(NODE_FILL_BYTES_A_SECOND.get() / shards),
         of_node => of_node / shards,
     };
     NonZeroU64::new(rate).unwrap_or(NonZeroU64::MIN)

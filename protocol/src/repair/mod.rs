@@ -91,9 +91,7 @@ pub(crate) struct RepairState {
     pub(crate) pulls: usize,
     /// The store scans that this shard is running for its peers' repair requests.
     pub(crate) surveys: Vec<PeerSurvey>,
-    rate_limiter: RepairRateLimiter,
-    /// The rate limiter for the records sent and received in bulk fills (imports into empty token ranges).
-    fill_limiter: RepairRateLimiter,
+    pub(crate) rate_limiter: RepairRateLimiter,
 }
 
 impl RepairState {
@@ -115,8 +113,7 @@ impl RepairState {
             findings: Vec::new(),
             pulls: 0,
             surveys: Vec::new(),
-            rate_limiter: RepairRateLimiter::new(limits.repair_bytes_a_second),
-            fill_limiter: RepairRateLimiter::new(limits.fill_bytes_a_second),
+            rate_limiter: RepairRateLimiter::new(limits),
         };
         repair.rounds.adopt(view, *shard, *shards, Instant(0));
         repair.resume(boot);
@@ -251,17 +248,6 @@ impl RepairState {
         for group in self.rounds.groups().filter(|group| is_joined(*group) || is_new(*group)) {
             self.history.draw_lineage(group.vnode);
         }
-    }
-
-    /// Adapts the rate limiters for repair and for bulk imports to the CPU load. See [`RepairRateLimiter::adapt`].
-    pub(crate) fn adapt_rate(&mut self, busy_percent: u8) {
-        self.rate_limiter.adapt(busy_percent);
-        self.fill_limiter.adapt(busy_percent);
-    }
-
-    /// The configured rate limit for bulk fills (imports into empty token ranges), in bytes per second.
-    pub(crate) fn fill_rate(&self) -> u64 {
-        self.fill_limiter.most()
     }
 
     fn may_pull(&self) -> bool {

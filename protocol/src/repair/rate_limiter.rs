@@ -1,61 +1,107 @@
-//! The rate limiter for repair. Repair runs as fast as the operator allows, and slows down while the CPU core is busy.
+//! The rate limiter for repair. On an idle node, repair runs at the speed of the machine.
 //!
-//! Work adds to a debt that is paid off as time passes. This crate cannot measure how long work takes, so it counts
-//! bytes. Each object is charged a fixed overhead: the number of bytes that could be read in the time needed to process
-//! it.
+//! Each step of repair is charged here, and pauses until the latest of three times:
 //!
-//! The driver reports how busy the core is ([`RepairRateLimiter::adapt`]). On a busy core the rate is halved
-//! immediately, and it rises again in small steps, as in TCP (additive increase, multiplicative decrease; Chiu and
-//! Jain, 1989). Repair thus delays requests less, and operators need not know how much CPU time other processes use.
+//! - **The device.** Repair shares the device's spare rate with backups and scrubs. The driver collects the bytes, and
+//!   returns the pause that they cause.
+//! - **The core.** While requests keep the core busy, each step adds [`REPAIR_BUSY_STEP_TIME`].
+//! - **The operator's ceilings**, one for fills and one for all other repair.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use crate::limits::{BUSY_PERCENT, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PACE_LEAST_SHARE, PACE_STEPS};
+use super::RepairLimits;
+use crate::limits::{
+    BUSY_PERCENT, FILL_PAGE_BYTES_LIMITED, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PULL_ANSWER_MIN, REMOVAL_TIME,
+    REPAIR_BUSY_STEP_TIME, REPAIR_DEVICE_PAUSE_MAX,
+};
 use crate::now::Instant;
 
+/// Selects the ceiling that applies to a step of repair.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RepairRateLimiter {
-    most: NonZeroU64,
+pub(super) enum RepairTraffic {
+    /// Scans, and objects that are transferred one by one.
+    Objects,
+    /// The stored records of a bulk fill.
+    Records,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ceiling {
     bytes_a_second: NonZeroU64,
     paid_until: Instant,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RepairRateLimiter {
+    /// Indexed by [`RepairTraffic`].
+    ceilings: [Ceiling; 2],
+    /// The bytes for which the device has not been charged yet.
+    device_bytes: u64,
+    /// The end of the last pause that the device has demanded.
+    device_until: Option<Instant>,
+    is_core_busy: bool,
+    core_until: Instant,
+}
+
 impl RepairRateLimiter {
-    pub(super) fn new(most: NonZeroU64) -> RepairRateLimiter {
-        RepairRateLimiter { most, bytes_a_second: most, paid_until: Instant(0) }
+    pub(super) fn new(limits: &RepairLimits) -> RepairRateLimiter {
+        let rates = [limits.repair_bytes_a_second, limits.fill_bytes_a_second];
+        let ceilings = rates.map(|bytes_a_second| Ceiling { bytes_a_second, paid_until: Instant(0) });
+        RepairRateLimiter { ceilings, device_bytes: 0, device_until: None, is_core_busy: false, core_until: Instant(0) }
     }
 
-    /// Adapts the repair rate to the CPU load. `busy_percent` is the share of time since the last call in which the
-    /// shard had work to do, whether it was running or waiting for the CPU.
-    pub(super) fn adapt(&mut self, busy_percent: u8) {
-        let (most, now) = (self.most.get(), self.bytes_a_second.get());
-        let next = if BUSY_PERCENT < busy_percent { now / 2 } else { now + most.div_ceil(PACE_STEPS) };
-        let next = next.clamp(most.div_ceil(PACE_LEAST_SHARE), most);
-        self.bytes_a_second = NonZeroU64::new(next).unwrap_or(self.most);
+    /// Sets the share of the recent time in which the shard was running or waiting for the CPU.
+    pub(crate) fn set_load(&mut self, busy_percent: u8) {
+        self.is_core_busy = BUSY_PERCENT < busy_percent;
     }
 
-    pub(super) fn most(&self) -> u64 {
-        self.most.get()
+    /// Charges one step of repair that has read or received `bytes` bytes.
+    pub(super) fn spend(&mut self, traffic: RepairTraffic, bytes: u64, now: Instant) {
+        let ceiling = &mut self.ceilings[traffic as usize];
+        let nanos = bytes.saturating_mul(1_000_000_000) / ceiling.bytes_a_second;
+        ceiling.paid_until = ceiling.paid_until.max(now) + Duration::from_nanos(nanos);
+        self.device_bytes = self.device_bytes.saturating_add(bytes);
+        if self.is_core_busy {
+            self.core_until = self.core_until.max(now) + REPAIR_BUSY_STEP_TIME;
+        }
     }
 
-    /// Returns the page size for bulk imports, in bytes. A lower rate limit gives smaller pages, and so shorter pauses
-    /// after each page. The pauses for many pages must fit within the timeout of a repair session.
-    pub(super) fn page_bytes(&self) -> usize {
-        (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
+    /// Charges the removal of `keys` keys. A scan does not wait for its removals to become durable, so it could
+    /// otherwise fill the memtable faster than checkpoints empty it.
+    pub(super) fn spend_removals(&mut self, keys: usize, now: Instant) {
+        self.core_until = self.core_until.max(now) + REMOVAL_TIME * u32::try_from(keys).unwrap_or(u32::MAX);
     }
 
-    /// Charges the limiter for reading or merging `objects` objects: their total size `bytes`, plus an overhead of
-    /// `bytes_each` per object.
-    pub(super) fn spend(&mut self, objects: usize, bytes_each: u64, bytes: u64, now: Instant) {
-        let bytes = bytes.saturating_add(objects as u64 * bytes_each);
-        let nanos = bytes.saturating_mul(1_000_000_000) / self.bytes_a_second;
-        self.paid_until = self.paid_until.max(now) + Duration::from_nanos(nanos);
+    /// Returns the bytes that were charged since the last call.
+    pub(crate) fn take_device_bytes(&mut self) -> u64 {
+        core::mem::take(&mut self.device_bytes)
     }
 
-    /// The time until which repair must pause; `None` if it is within its rate.
-    pub(super) fn rests_until(&self, now: Instant) -> Option<Instant> {
-        (now + PACE_AHEAD < self.paid_until).then_some(self.paid_until)
+    /// Applies the pause that the device demands for the bytes of [`RepairRateLimiter::take_device_bytes`].
+    pub(crate) fn pause_for_device(&mut self, pause: Duration, now: Instant) {
+        if !pause.is_zero() {
+            self.device_until = Some(now + pause.min(REPAIR_DEVICE_PAUSE_MAX));
+        }
+    }
+
+    /// The time until which repair must pause; `None` if it is within its rates.
+    pub(super) fn rests_until(&self, traffic: RepairTraffic, now: Instant) -> Option<Instant> {
+        let until = self.ceilings[traffic as usize].paid_until.max(self.core_until);
+        Some(until.max(self.device_until.unwrap_or_default())).filter(|until| now + PACE_AHEAD < *until)
+    }
+
+    /// The ceiling for fills, in bytes per second.
+    pub(crate) fn fill_rate(&self) -> u64 {
+        self.ceilings[RepairTraffic::Records as usize].bytes_a_second.get()
+    }
+
+    /// Returns the page size for fills, in bytes. A lower rate gives smaller pages, and so shorter pauses after each
+    /// page. The pauses for many pages must fit within the timeout of a pull.
+    pub(super) fn page_bytes(&self, now: Instant) -> usize {
+        let is_limited = self.is_core_busy || self.device_until.is_some_and(|until| now < until + PULL_ANSWER_MIN);
+        let most = if is_limited { FILL_PAGE_BYTES_LIMITED } else { OBJECTS_ANSWER_BYTES };
+        (self.fill_rate() / 32).clamp(4096, most as u64) as usize
     }
 }
 
@@ -63,21 +109,30 @@ impl RepairRateLimiter {
 mod tests {
     use super::*;
 
+    const NOW: Instant = Instant(5_000_000_000);
+
+    fn rest_after_steps(rate_limiter: &mut RepairRateLimiter, steps: u32) -> Option<Duration> {
+        (0..steps).for_each(|_| rate_limiter.spend(RepairTraffic::Objects, 1 << 20, NOW));
+        rate_limiter.rests_until(RepairTraffic::Objects, NOW).map(|until| until - NOW)
+    }
+
     #[test]
-    fn it_yields_to_a_busy_core_at_once_and_never_stands_still() {
-        let most = 32_000_000;
-        let mut rate_limiter = RepairRateLimiter::new(NonZeroU64::new(most).expect("it is more than 0"));
-        let mut after = |busy_percent, times| {
-            (0..times).for_each(|_| rate_limiter.adapt(busy_percent));
-            rate_limiter.bytes_a_second.get()
-        };
-        assert_eq!(after(BUSY_PERCENT, 1), most);
-        assert_eq!(after(BUSY_PERCENT + 1, 1), most / 2);
-        assert_eq!(after(100, 50), most / PACE_LEAST_SHARE);
-        assert_eq!(after(0, 1), most / PACE_LEAST_SHARE + most / PACE_STEPS);
-        assert_eq!(after(0, PACE_STEPS), most);
-        let mut least = RepairRateLimiter::new(NonZeroU64::MIN);
-        least.adapt(100);
-        assert_eq!(least.bytes_a_second, NonZeroU64::MIN);
+    fn repair_has_no_limit_by_default_until_the_core_is_busy() {
+        let mut rate_limiter = RepairRateLimiter::new(&RepairLimits::default());
+        rate_limiter.set_load(BUSY_PERCENT);
+        assert_eq!(rest_after_steps(&mut rate_limiter, 1000), None);
+        rate_limiter.set_load(BUSY_PERCENT + 1);
+        assert_eq!(rest_after_steps(&mut rate_limiter, 10), Some(10 * REPAIR_BUSY_STEP_TIME));
+    }
+
+    #[test]
+    fn a_pause_for_the_device_is_bounded_and_makes_pages_small() {
+        let mut rate_limiter = RepairRateLimiter::new(&RepairLimits::default());
+        assert_eq!(rest_after_steps(&mut rate_limiter, 3), None);
+        assert_eq!([rate_limiter.take_device_bytes(), rate_limiter.take_device_bytes()], [3 << 20, 0]);
+        rate_limiter.pause_for_device(Duration::from_secs(9), NOW);
+        assert_eq!(rest_after_steps(&mut rate_limiter, 0), Some(REPAIR_DEVICE_PAUSE_MAX));
+        let pages = [NOW, NOW + 2 * PULL_ANSWER_MIN].map(|now| rate_limiter.page_bytes(now));
+        assert_eq!(pages, [FILL_PAGE_BYTES_LIMITED, OBJECTS_ANSWER_BYTES]);
     }
 }

@@ -3,12 +3,12 @@
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, REPAIR_BYTES_A_SECOND, SWEEP_INTERVAL};
+use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, SWEEP_INTERVAL};
 
 /// Limits for the resources that repair uses on a shard. An operator may set them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairLimits {
-    /// The rate limit for repair, in bytes read and merged per second, including a fixed cost for each object.
+    /// The ceiling for repair, in bytes read and merged per second. The default is none.
     pub repair_bytes_a_second: NonZeroU64,
     /// The rate limit for bulk fills (imports into empty token ranges), in bytes of records sent and received per
     /// second.
@@ -22,7 +22,7 @@ pub struct RepairLimits {
 impl Default for RepairLimits {
     fn default() -> RepairLimits {
         RepairLimits {
-            repair_bytes_a_second: REPAIR_BYTES_A_SECOND,
+            repair_bytes_a_second: NonZeroU64::MAX,
             fill_bytes_a_second: NODE_FILL_BYTES_A_SECOND,
             hint_bytes_max: HINT_BYTES_SHARD_MAX,
             sweep_interval: SWEEP_INTERVAL,

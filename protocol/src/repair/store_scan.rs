@@ -16,6 +16,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::change_scan::ChangeScan;
 use super::digest_sums::DigestSums;
 use super::messages::{ChangeAnswer, ChangeAsk, SourceState, Wanted};
+use super::rate_limiter::RepairTraffic;
 use super::tree_node::{TreeNode, mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull};
 use crate::causality::Hlc;
@@ -24,8 +25,8 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    LIST_COST_BYTES, MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, READ_COST_BYTES, REMOVE_COST_BYTES,
-    SCAN_RANGES_MAX, SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
+    OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SURVEYS_BYTES_MAX, SURVEYS_MAX,
+    SURVEYS_PEER_MAX,
 };
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
@@ -237,14 +238,11 @@ pub(crate) fn begin(
 /// Processes a page of scan results from the store, and charges the rate limiter for it.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
-    let cost = match &store_scan.task {
-        Task::Forget => MERGE_COST_BYTES,
-        Task::RemoveDropped => REMOVE_COST_BYTES,
-        task if task.reads_objects() => READ_COST_BYTES,
-        _ => LIST_COST_BYTES,
-    };
-    cx.state.repair.rate_limiter.spend(page.skipped, LIST_COST_BYTES, 0, cx.now.instant);
-    cx.state.repair.rate_limiter.spend(page.objects.len(), cost, page.bytes, cx.now.instant);
+    let (rate_limiter, entries) = (&mut cx.state.repair.rate_limiter, page.objects.len() + page.skipped);
+    rate_limiter.spend(RepairTraffic::Objects, entries as u64 * SCANNED_ENTRY_BYTES + page.bytes, cx.now.instant);
+    if matches!(store_scan.task, Task::Forget | Task::RemoveDropped) {
+        rate_limiter.spend_removals(page.objects.len(), cx.now.instant);
+    }
     cx.state.stats.repair_scanned_keys += page.objects.len() as u64;
     store_scan.take(page, cx);
     if let Task::Changes(scan) = &mut store_scan.task {
@@ -252,7 +250,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     }
     // Apply the rate limit after the last page too. Most virtual nodes fit in one page, and would otherwise escape the
     // limit.
-    match cx.state.repair.rate_limiter.rests_until(cx.now.instant) {
+    match cx.state.repair.rate_limiter.rests_until(RepairTraffic::Objects, cx.now.instant) {
         Some(rested) => operations.wake_at(ticket, rested),
         None => go_on(ticket, operations, cx),
     }

@@ -6,7 +6,7 @@ use core::time::Duration;
 use proptest::prelude::*;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::ScannedPage;
-use rondo_protocol::limits::{MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, REPAIR_BYTES_A_SECOND};
+use rondo_protocol::limits::OBJECTS_ANSWER_BYTES;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::repair::TreeNode;
@@ -97,24 +97,27 @@ fn a_new_replica_that_has_taken_a_few_writes_already_is_filled_as_if_it_were_emp
 }
 
 #[test]
-fn a_replica_that_pulls_many_small_objects_pauses_between_them() {
-    let shape = Shape::default();
+fn a_replica_pulls_no_faster_than_its_ceiling() {
+    let shape = Shape { repair_rate: 4 << 20, ..Shape::default() };
     let mut world = shape.build();
-    (0..2000).for_each(|number| world.nodes[0].keep(&key("lww", number), &version(1, -1000, 10)));
+    // An empty replica would be filled in bulk, which has a ceiling of its own.
+    (0..2000).for_each(|number| world.nodes[0].keep(&key("lww", number), &version(2, -1000, 1000)));
+    (0..2000).for_each(|number| world.nodes[1].keep(&key("lww", number), &version(1, -2000, 10)));
     world.open_links(&[]);
     let begun = world.now.instant;
     world.repair();
     assert_equal(&world);
-    // The time that the rate limiter demands for the number of objects. That for their bytes is a thousandth of it.
-    let least = Duration::from_secs(2000 * MERGE_COST_BYTES) / u32::try_from(shape.repair_rate).expect("it is less");
+    let least = Duration::from_secs(2000 * 1000) / u32::try_from(shape.repair_rate).expect("it is less");
     assert!(begun + least * 9 / 10 < world.now.instant, "{begun:?} {:?}, {least:?}", world.now.instant);
-    assert!(world.now.instant < begun + least * 2, "{begun:?} {:?}, {least:?}", world.now.instant);
+    assert!(world.now.instant < begun + least * 4, "{begun:?} {:?}, {least:?}", world.now.instant);
 }
 
 #[test]
 fn a_scan_that_has_read_much_is_answered_when_the_rate_limiter_allows_it() {
     let view = support::small_view(1, &["a", "b"], Keyspace::new("default", 2, ConflictPolicy::Lww));
-    let (mut core, mut effects) = (ShardCore::new(support::boot(view)), Effects::new());
+    let mut boot = support::boot(view);
+    boot.repair.repair_bytes_a_second = (32 << 20).try_into().expect("more than 0");
+    let (mut core, mut effects) = (ShardCore::new(boot), Effects::new());
     let at = |millis| Now { instant: Instant::from_millis(millis), wall: Hlc::from_millis(1_000_000 + millis) };
     let group = ReplicaGroup { vnode: VNode(5), copies: Copies::steady(2) };
     let message = PeerMessage::Compare { ticket: Ticket::from_u64(7), group, parts: vec![TreeNode::WHOLE] };
@@ -124,7 +127,7 @@ fn a_scan_that_has_read_much_is_answered_when_the_rate_limiter_allows_it() {
         Effect::Scan { ticket, .. } => Some(ticket),
         _ => None,
     });
-    let page = ScannedPage { bytes: REPAIR_BYTES_A_SECOND.get(), ..ScannedPage::default() };
+    let page = ScannedPage { bytes: 32 << 20, ..ScannedPage::default() };
     core.handle(at(1001), Event::Scanned { ticket: scan.expect("nothing is known yet"), page }, &mut effects);
     assert!(effects.is_empty(), "a second's worth was read at once");
     let due = core.next_deadline().expect("it is going to answer");

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
-use rondo_storage::{ColdGet, ColdRead, ColdStep, DiskCondition};
+use rondo_storage::{ColdGet, ColdRead, ColdStep, DeviceOperation, DiskCondition};
 
 use crate::limits::{DEVICE_READS_MAX, DEVICE_READS_QUEUED};
 use crate::output::{Output, Outputs};
@@ -34,8 +34,8 @@ pub(crate) struct DeviceReads {
     /// The minimum length of `queued` since its obsolete lookups were last removed. They are not removed again until
     /// the queue is twice this long.
     awaited: usize,
-    /// The gets that wait for a device read, indexed by read id.
-    slots: Vec<Option<ColdGet>>,
+    /// The gets that wait for a device read, indexed by read id, each with the time at which that read began.
+    slots: Vec<Option<(ColdGet, Instant)>>,
     free: Vec<usize>,
     /// When the disk last made progress: it completed a read, or went from idle to busy. Used to detect a stalled disk.
     progress_at: Instant,
@@ -88,7 +88,8 @@ impl Shard {
     /// Handles the result of an [`Output::Read`]: the raw pages, which may be modified in place. Call
     /// [`Shard::end_turn`] after it.
     pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
-        let mut get = self.device_reads.slots[id.0].take().expect("each read ends once");
+        let (mut get, began) = self.device_reads.slots[id.0].take().expect("each read ends once");
+        self.device.meter.note_operation(DeviceOperation::ColdRead, now.instant - began);
         self.device_reads.free.push(id.0);
         self.device_reads.progress_at = now.instant;
         if self.disk.condition() == DiskCondition::Stalled {
@@ -103,6 +104,9 @@ impl Shard {
     fn follow(&mut self, now: Now, get: ColdGet, step: ColdStep, out: &mut Outputs) {
         match step {
             ColdStep::Read(pages) => {
+                if self.core.is_repair_load(Ticket::from_u64(get.read.tag)) {
+                    self.device.repair_bytes += pages.bytes as u64;
+                }
                 if self.device_reads.in_progress() == 0 {
                     self.device_reads.progress_at = now.instant;
                 }
@@ -111,7 +115,7 @@ impl Shard {
                     slots.push(None);
                     slots.len() - 1
                 });
-                slots[slot] = Some(get);
+                slots[slot] = Some((get, now.instant));
                 out.push(Output::Read { id: ReadId(slot), pages });
             }
             ColdStep::Done(stored) => self.take_cold(now, get.read, Ok(stored), out),

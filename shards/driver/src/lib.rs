@@ -27,6 +27,7 @@ mod cold_reads;
 mod control;
 mod cursors;
 mod device_reads;
+mod device_share;
 mod disk;
 mod histogram;
 pub mod jobs;

@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use rondo_protocol::Event;
 use rondo_protocol::now::{Instant, Now};
-use rondo_storage::{Attempt, Batch, DiskCondition, SegmentId, StoreJob, StoreRequest, WriteFailure};
+use rondo_storage::{Attempt, Batch, DeviceOperation, DiskCondition, SegmentId, StoreJob, StoreRequest, WriteFailure};
 
 use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
 use crate::log::{HousekeepingTask, LogDone, LogTask, WriterTask};
@@ -30,6 +30,8 @@ pub(crate) struct LogState {
     prepared_after: Option<SegmentId>,
     /// True if the log writer's last operation was to write a batch of records.
     has_just_written: bool,
+    /// When the write of the last batch began.
+    began_at: Instant,
     /// When the last batch became durable.
     pub(crate) written_at: Instant,
     /// A batch that the disk has refused, kept until it is retried.
@@ -108,6 +110,7 @@ impl Shard {
             "invariant 3 of the turn: a batch begins before the previous one is durable"
         );
         self.disk.began(since_start(now));
+        self.log.began_at = now.instant;
         let attempt = if self.disk.uses_reserve() { Attempt::CommitFromReserve } else { Attempt::Commit };
         Some(WriterTask::Write { batch, attempt })
     }
@@ -223,6 +226,7 @@ impl Shard {
                 self.disk.written(attempt);
                 self.look_at_disk(now, out);
                 self.log.written_at = now.instant;
+                self.device.meter.note_operation(DeviceOperation::LogSync, now.instant - self.log.began_at);
                 self.counters.wal_syncs += 1;
                 self.counters.wal_bytes += bytes as u64;
                 self.store.committed(upto);

@@ -70,6 +70,7 @@ impl Shard {
         (stamp, message): (Stamp, PeerMessage),
         out: &mut Outputs,
     ) {
+        self.device.note_message(&message);
         if let PeerMessage::Fetch { ticket, key, digest_only } = &message
             && let Some(answer) = self.answer_fetch(now, (from, stamp), key, *digest_only)
         {

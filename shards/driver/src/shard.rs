@@ -60,6 +60,7 @@ use crate::cold_reads::ColdReads;
 use crate::control::{Control, Rate};
 use crate::cursors::CursorSaver;
 use crate::device_reads::DeviceReads;
+use crate::device_share::DeviceShare;
 use crate::disk::DiskLook;
 use crate::jobs::{Jobs, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
@@ -77,6 +78,7 @@ pub struct Shard {
     pub(crate) core: ShardCore,
     pub(crate) store: ShardStore,
     pub(crate) device_reads: DeviceReads,
+    pub(crate) device: DeviceShare,
     pub(crate) cold_reads: ColdReads,
     pub(crate) bulk: BulkRequests,
     pub(crate) log: LogState,
@@ -189,6 +191,7 @@ impl Shard {
             core,
             store,
             device_reads: DeviceReads::default(),
+            device: DeviceShare::default(),
             cold_reads: ColdReads::default(),
             bulk: BulkRequests::default(),
             log: LogState::default(),
@@ -316,11 +319,6 @@ impl Shard {
         self.jobs.begin(self.store.wounds(), out);
         self.begin_log_task(now, out);
         self.end_store_thread(out);
-    }
-
-    /// Reports the percentage of time that this shard was busy since the last call; see [`ShardCore::set_load`].
-    pub fn set_load(&mut self, busy_percent: u8) {
-        self.core.set_load(busy_percent);
     }
 
     /// Refuses new client requests; those in progress continue.

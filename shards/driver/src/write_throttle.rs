@@ -69,6 +69,7 @@ impl Shard {
         }
         let batch = self.store.take_batch_of(self.batch_bytes(now))?;
         self.throttle.charge(batch.payload_bytes(), now);
+        self.device.meter.note_logged(batch.payload_bytes() as u64);
         Some(batch)
     }
 

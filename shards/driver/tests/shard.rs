@@ -232,6 +232,7 @@ fn batches_are_written_while_the_manifest_of_a_checkpoint_is_pending() {
         for output in core::mem::take(&mut out) {
             match output {
                 Output::Store(StoreRequest::Checkpoint(table)) => {
+                    assert!(table.is_awaited(), "a job waits for it, so it has no rate limit");
                     shard.store_answered(NOW, StoreAnswer::Applied(table), &mut out);
                 }
                 Output::Store(StoreRequest::Get(reads)) => {
@@ -248,4 +249,38 @@ fn batches_are_written_while_the_manifest_of_a_checkpoint_is_pending() {
     assert_eq!(shard.store().stats().checkpoints_total, 0);
     shard.log_done(NOW, run_ready(log.perform(finish.expect("it was applied"))), &mut out);
     assert_eq!(shard.store().stats().checkpoints_total, 1);
+}
+
+#[test]
+fn slow_syncs_lower_the_spare_rate_only_if_they_serve_requests() {
+    use core::time::Duration;
+    use rondo_storage::limits::{DEVICE_WINDOW, SPARE_RATE_MIN};
+    for (is_request, expected) in [(true, Some(SPARE_RATE_MIN)), (false, None)] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (mut shard, mut log) = open(directory.path(), &["a"], &[]);
+        let (mut out, mut now, mut limiter) = (Outputs::new(), NOW, rondo_storage::DeviceLimiter::default());
+        for number in 0..20 {
+            let key = key(&format!("key-{number}"));
+            if is_request {
+                shard.handle(now, get_cold(now.instant, key.routed().clone()), &mut out);
+            }
+            // This bypasses the link, so the shard does not count it as a peer's request.
+            let (ticket, object) = (rondo_protocol::ticket::Ticket::from_u64(0), object_of_b(b"v"));
+            shard.handle(now, message(PeerMessage::Replicate { ticket, key, object }), &mut out);
+            while !shard.is_log_idle() {
+                shard.end_turn(now, &mut out);
+                now.instant = now.instant + Duration::from_millis(3 * number);
+                for output in core::mem::take(&mut out) {
+                    if let Output::Log(task) = output {
+                        shard.log_done(now, run_ready(log.perform(task)), &mut out);
+                    }
+                }
+            }
+            now.instant = now.instant + DEVICE_WINDOW;
+            assert!(shard.wants_device(now));
+            shard.share_device(now, &mut limiter, now.instant - NOW.instant);
+        }
+        assert!(20 <= shard.counters().wal_syncs);
+        assert_eq!(shard.spare_rate(), expected);
+    }
 }

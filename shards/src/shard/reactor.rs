@@ -24,7 +24,7 @@ use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Now;
 use rondo_protocol::ring::{ObjectKey, shard_of};
-use rondo_storage::{FETCHED_TOGETHER_MAX, StoreRequest, StoreThread};
+use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
 use crate::limits::{LONG_TURN, PEER_UNSENT_BYTES_MAX, TURN_BYTES_MAX, TURN_REQUESTS_MAX};
 use crate::net::{Arrivals, ClientSockets, Peers, Socket};
@@ -58,6 +58,7 @@ pub(crate) struct Reactor {
     pub(crate) driver: rondo_driver::Shard,
     pub(crate) store_thread: StoreThread,
     pub(super) device_reader: DeviceReader<ReadId>,
+    device: SharedDevice,
     pub(crate) maintenance: Maintenance,
     pub(crate) mesh: Mesh,
     pub(crate) arrivals: Arrivals,
@@ -121,6 +122,7 @@ pub(crate) struct ReactorParts {
     pub(crate) mesh: Mesh,
     pub(crate) tasks: Sender<TopologyTask>,
     pub(crate) space: Arc<FreeSpace>,
+    pub(crate) device: SharedDevice,
     pub(crate) cache_limit: CacheLimit,
     pub(crate) scripts: ScriptThread,
 }
@@ -200,6 +202,7 @@ impl Reactor {
             driver,
             store_thread,
             device_reader,
+            device: parts.device,
             maintenance,
             mesh: parts.mesh,
             arrivals: Arrivals::default(),
@@ -271,6 +274,9 @@ impl Reactor {
         }
         self.flush_clients();
         self.wake_timer.set(self.driver.next_wake());
+        if self.driver.wants_device(self.now) {
+            self.device.try_with(|limiter, device_now| self.driver.share_device(self.now, limiter, device_now));
+        }
         self.measure();
     }
 

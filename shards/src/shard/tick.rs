@@ -190,6 +190,7 @@ impl Reactor {
             clients: *self.clients.counters(),
             answers: self.clients.answers().clone(),
             disk: self.driver.disk_report(),
+            spare_rate: self.driver.spare_rate(),
             store_trouble: self.driver.store_trouble().map(str::to_owned),
             links: self.link_statuses(),
             peers: {

@@ -55,6 +55,8 @@ pub struct ShardReport {
     /// Counters of the replies to clients.
     pub answers: ReplyCounters,
     pub disk: DiskReport,
+    /// The spare rate of the shard's device in bytes a second; `None` while it has no limit.
+    pub spare_rate: Option<u64>,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,
     /// The number of token ranges in which acknowledged writes were lost.

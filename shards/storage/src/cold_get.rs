@@ -96,7 +96,6 @@ pub struct ColdGet {
 
 impl ColdGet {
     pub(crate) fn new(read: ColdRead, view: KeyFilter) -> ColdGet {
-        view.note_read();
         ColdGet { height: view.stack(read.token).len(), read, view, window: 0..0, restarts: 0 }
     }
 

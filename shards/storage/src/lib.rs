@@ -78,7 +78,7 @@ pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
 pub use runs::{
     Accept, Compacted, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork, RunDisk, RunStore,
-    token_span,
+    SharedDevice, token_span,
 };
 pub use scan::{Scan, Scanned};
 pub use set_aside::{SetAside, is_set_aside, set_aside};

@@ -75,6 +75,13 @@ pub const PIECE_BYTES: usize = 128 << 10;
 pub const PIECE_BYTES_BEHIND: usize = 1 << 20;
 /// The longest time for which a compaction backlog delays one MiB of log. Writers keep at least 7 MB a second and shard.
 pub const WRITE_DELAY_PER_MIB_MAX: Duration = Duration::from_millis(150);
+/// The typical size of an entry in a run's key index, in bytes.
+pub const INDEX_ENTRY_BYTES: u64 = 72;
+/// Replaced files are freed this many bytes at a time. On a mount with `discard`, each step sends the device one trim.
+pub const FREE_STEP_BYTES: u64 = 16 << 20;
+/// Runs are preallocated, and replaced ones are freed in steps, only while this many bytes stay free. Both use space
+/// for longer than necessary. It is four times the free space below which puts are refused by default.
+pub const AMPLE_FREE_BYTES: u64 = 1 << 30;
 /// The lowest spare rate of a device, in bytes a second. At this rate a backup reads a terabyte in nine hours.
 pub const SPARE_RATE_MIN: u64 = 32_000_000;
 /// The spare rate with which an idle device starts to serve requests, in bytes a second. Six slow windows reduce it to

@@ -351,6 +351,8 @@ pub struct FrozenMemtable {
     /// attached here so that the thread writing this checkpoint frees it. Freeing tens of thousands of objects would
     /// stall the shard's own thread.
     leftover: Mutex<Option<Arc<FrozenMemtable>>>,
+    /// True once something waits for the checkpoint of this memtable, which then has no rate limit.
+    is_awaited: AtomicBool,
 }
 
 impl FrozenMemtable {
@@ -360,7 +362,22 @@ impl FrozenMemtable {
         hlc_bound: u64,
         leftover: Option<Arc<FrozenMemtable>>,
     ) -> FrozenMemtable {
-        FrozenMemtable { table, last_lsn, hlc_bound, leftover: Mutex::new(leftover) }
+        FrozenMemtable {
+            table,
+            last_lsn,
+            hlc_bound,
+            leftover: Mutex::new(leftover),
+            is_awaited: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn set_awaited(&self) {
+        self.is_awaited.store(true, Ordering::Relaxed);
+    }
+
+    /// True if the checkpoint of this memtable has no rate limit; see [`crate::ShardStore::hurry_checkpoint`].
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited.load(Ordering::Relaxed)
     }
 
     /// Creates an empty frozen memtable. Checkpointing it writes no keys, but advances the sorted store's durable LSN

@@ -128,6 +128,12 @@ pub(super) const STORE: &[Family] = &[
             }
         }),
     ),
+    gauge(
+        "rondo_device_spare_bytes_per_second",
+        "Rate that repair, fills, backups and scrubs share on the shard's device; 0 while no request uses the device, \
+         which lifts the limit",
+        Shard(|s| s.report.spare_rate.unwrap_or(0)),
+    ),
     counter(
         "rondo_store_device_reads_total",
         "Disk reads for lookups that could not be served from memory",

@@ -29,7 +29,9 @@ use rondo_protocol::wire::{PeerHello, encode_envelope};
 use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::limits::STORE_QUEUE_MAX;
 use rondo_storage::sorted_store::FlushTask;
-use rondo_storage::{DiskCondition, ShardSizes, SortedStore, StoreWorker, WalLimits, Wound, WoundCause};
+use rondo_storage::{
+    DeviceLimiter, DeviceWork, DiskCondition, ShardSizes, SortedStore, StoreWorker, WalLimits, Wound, WoundCause,
+};
 
 use crate::catalogue;
 use crate::disk::{SimDisk, Work, poll};
@@ -42,6 +44,8 @@ const CONNECTIONS_MAX: usize = 100;
 /// Each run per key beyond [`RUNS_FREE`] delays one MiB of log by this long, which is 1 ms for each KiB.
 const WRITE_DELAY_PER_RUN: Duration = Duration::from_secs(1);
 const RUNS_FREE: u64 = 3;
+/// The bytes that a backup reads between two charges of a shard. They take 4 ms at the lowest spare rate.
+const JOB_BYTES: u64 = 128 << 10;
 
 pub struct SimShard {
     /// The shard's node and index.
@@ -51,6 +55,8 @@ pub struct SimShard {
     pub outbox: PeerOutbox,
     writer: LogHalf<LogWriter<SimDisk>>,
     housekeeper: LogHalf<LogHousekeeper<SimDisk>>,
+    /// Each shard has a disk of its own here.
+    device: DeviceLimiter,
     pub worker: StoreWorker,
     /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
@@ -155,6 +161,7 @@ impl SimShard {
             outbox: PeerOutbox::default(),
             writer: LogHalf::new(writer),
             housekeeper: LogHalf::new(housekeeper),
+            device: DeviceLimiter::default(),
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             task: None,
             is_compaction_planned: false,
@@ -369,6 +376,11 @@ impl SimShard {
             let Some(done) = self.poll_log() else { break };
             self.outbox.delay.expire();
             self.driver.log_done(now, done, &mut self.outputs);
+        }
+        if self.driver.wants_device(now) {
+            // A simulation stores too little to reach the spare rate, so a job beside it uses the rate up.
+            self.device.charge(DeviceWork::Spare, JOB_BYTES, since_start(now));
+            self.driver.share_device(now, &mut self.device, since_start(now));
         }
         self.outbox.end_turn(self.driver.store().has_pending(), output);
         while let Some(client) = self.clients.next_listed(now.instant) {

@@ -8,11 +8,11 @@ use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
-use crate::limits::{INGEST_COST_BYTES, MERGE_COST_BYTES};
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::repair::messages::SourceState;
+use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::store_scan::{self, ScanRequester, Task};
 use crate::repair::tree_node::TreeNode;
 use crate::repair::{RepairState, ingest};
@@ -88,8 +88,7 @@ pub(super) fn take_in(
     let bytes = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
     cx.state.stats.repair_objects += objects.len() as u64;
     cx.state.stats.repair_moved_bytes += bytes;
-    let cost = if fills { INGEST_COST_BYTES } else { MERGE_COST_BYTES };
-    cx.state.repair.rate_limiter.spend(objects.len(), cost, bytes, cx.now.instant);
+    cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
     if fills {
         return fill(ticket, objects, operations, cx);
     }
@@ -112,7 +111,7 @@ fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight
     });
     let (now, repair) = (cx.now.instant, &mut cx.state.repair);
     repair.ingest.gather(pull.task, objects, now);
-    match repair.rate_limiter.rests_until(now) {
+    match repair.rate_limiter.rests_until(RepairTraffic::Objects, now) {
         Some(rested) => {
             pull.stage = PullStage::Resting;
             operations.wake_at(ticket, rested);
@@ -135,7 +134,7 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
         }
         if !pull.refusal.is_none_or(is_of_one) {
             fail(ticket, operations, cx);
-        } else if let Some(rested) = cx.state.repair.rate_limiter.rests_until(cx.now.instant) {
+        } else if let Some(rested) = cx.state.repair.rate_limiter.rests_until(RepairTraffic::Objects, cx.now.instant) {
             pull.stage = PullStage::Resting;
             operations.wake_at(ticket, rested);
         } else {

@@ -11,6 +11,7 @@ use crate::limits::{FILL_RANGE_OBJECTS, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN};
 use crate::node::PeerShard;
 use crate::repair::ingest;
 use crate::repair::messages::{RecordPage, SourceState};
+use crate::repair::rate_limiter::RepairTraffic;
 use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 
@@ -64,10 +65,10 @@ pub(crate) fn on_records(
     pull.end = pull.end + PULL_ANSWER_MIN.mul_f64(records.len() as f64 / OBJECTS_ANSWER_BYTES as f64);
     let (now, repair) = (cx.now.instant, &mut cx.state.repair);
     cx.state.stats.repair_moved_bytes += records.len() as u64;
-    repair.fill_limiter.spend(0, 0, records.len() as u64, now);
+    repair.rate_limiter.spend(RepairTraffic::Records, records.len() as u64, now);
     let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };
     repair.ingest.gather_records(pull.task.group, tokens, records, now);
-    match repair.fill_limiter.rests_until(now) {
+    match repair.rate_limiter.rests_until(RepairTraffic::Records, now) {
         Some(rested) => {
             pull.stage = PullStage::Resting;
             operations.wake_at(ticket, rested);

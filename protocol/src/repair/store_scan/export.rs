@@ -9,6 +9,7 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::limits::RECORDS_BYTES_MAX;
 use crate::repair::messages::RecordPage;
+use crate::repair::rate_limiter::RepairTraffic;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Ticket;
 
@@ -38,7 +39,7 @@ impl StoreScan {
     /// page is already there. Returns true if the store was asked.
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
-        let bytes_max = cx.state.repair.fill_limiter.page_bytes();
+        let bytes_max = cx.state.repair.rate_limiter.page_bytes(cx.now.instant);
         if !take_room(&mut cx.state.repair.surveys, self.requester, self.group, bytes_max) {
             export.page = Some(export.no_progress());
             return false;
@@ -67,7 +68,7 @@ pub(crate) fn exported(
     // If the page ends before the range does, the store has read its full byte budget, counting skipped records. Charge
     // the rate limiter for the whole budget.
     let bytes = records.len().max(if next.is_some() { export.reserved } else { 0 });
-    repair.fill_limiter.spend(0, 0, bytes as u64, cx.now.instant);
+    repair.rate_limiter.spend(RepairTraffic::Records, bytes as u64, cx.now.instant);
     // If the records do not fit in a message, send none. The Merkle tree comparison after the bulk import transfers
     // them.
     let records = if records.len() <= RECORDS_BYTES_MAX { records } else { Bytes::new() };
@@ -76,7 +77,7 @@ pub(crate) fn exported(
         true => RecordPage { first: export.tokens.first, next, records },
         false => export.no_progress(),
     });
-    match repair.fill_limiter.rests_until(cx.now.instant) {
+    match repair.rate_limiter.rests_until(RepairTraffic::Records, cx.now.instant) {
         Some(rested) => operations.wake_at(ticket, rested),
         None => go_on(ticket, operations, cx),
     }

@@ -14,7 +14,7 @@ use crate::job_progress::JobProgress;
 use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{CompactionSignal, Kind, Merged, Newest, RunDisk, RunWriter, Source, look};
+use crate::runs::{Kind, Merged, Newest, RunDisk, RunWriter, SharedDevice, Source, SpareThrottle, look};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
 use crate::wounds::Wound;
@@ -22,16 +22,16 @@ use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
 /// A snapshot of a shard's store. It stays readable while the shard writes, compacts and removes files.
-pub struct ShardSnapshot(Vec<Source<StdDisk>>);
+pub struct ShardSnapshot(Vec<Source<StdDisk>>, SharedDevice);
 
 impl ShardSnapshot {
     /// Takes a snapshot of the shard in `shard_path`, which may be running.
     pub fn take(shard: u16, shard_path: &Path, keyring: &Keyring) -> Result<ShardSnapshot, BackupError> {
         let runs = StdDisk::open(shard_path.join(STORE_DIR), keyring).and_then(|disk| look(&disk));
-        runs.map(ShardSnapshot).map_err(|error| BackupError::Store { shard, what: error.to_string() })
+        runs.map(|runs| ShardSnapshot(runs, SharedDevice::of(shard_path)))
+            .map_err(|error| BackupError::Store { shard, what: error.to_string() })
     }
 }
 
@@ -54,7 +54,7 @@ pub fn copy_shard(
     is_cancelled: &AtomicBool,
 ) -> Result<ShardPart, BackupError> {
     let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
-    let (rate_limiter, shard) = (CompactionSignal::new(Some(Arc::default())), part.shard);
+    let (rate_limiter, shard) = (SpareThrottle::new(snapshot.1.clone()), part.shard);
     let on_file = &|file: &mut RunFile| to.add_file(shard, file);
     let target = CopyTarget { disk: to.disk(), path: &to.path(), run_bytes_max: to.run_bytes_max(), on_file };
     let part = copy_records(snapshot.0.clone(), known, part, prefix, &target, &|token, bytes| {
@@ -62,7 +62,8 @@ pub fn copy_shard(
             return Err(BackupError::Cut);
         }
         progress.advance(1, bytes.into(), (token >> 112) as u64, JobProgress::WHOLE);
-        rate_limiter.tick().map_err(|error| BackupError::Store { shard, what: error.to_string() })
+        rate_limiter.spend(1, bytes.into());
+        Ok(())
     })?;
     progress.advance(0, 0, 1, 1);
     Ok(part)

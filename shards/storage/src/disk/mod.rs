@@ -92,6 +92,14 @@ pub trait DiskFile: 'static {
     async fn punch(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Like `punch`, for a file that has no name left. Fails without changing anything if it has a name or is locked.
+    async fn discard(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Shortens the file to `bytes` bytes.
+    async fn truncate(&self, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// The length of the file, in bytes.
     async fn len(&self) -> io::Result<u64>;
     /// True if the file is unencrypted although the disk encrypts new files, which means that it must be rewritten.

@@ -38,6 +38,20 @@ impl From<DataFile> for StdFile {
     }
 }
 
+impl StdFile {
+    /// Punches a hole if the file has exactly `links` names and no reader has locked it.
+    fn punch_with_links(&self, links: u64, offset: u64, bytes: u64) -> io::Result<()> {
+        let file = self.data.file();
+        if file.metadata()?.nlink() != links {
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the file has other hard links"));
+        }
+        file.try_lock().map_err(io::Error::from)?;
+        let punched = self.data.punch(offset, bytes);
+        file.unlock()?;
+        punched
+    }
+}
+
 /// Runs a future that is ready at the first poll.
 ///
 /// # Panics
@@ -164,14 +178,15 @@ impl DiskFile for StdFile {
     }
 
     async fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        let file = self.data.file();
-        if file.metadata()?.nlink() != 1 {
-            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the file has other hard links"));
-        }
-        file.try_lock().map_err(io::Error::from)?;
-        let punched = self.data.punch(offset, bytes);
-        file.unlock()?;
-        punched
+        self.punch_with_links(1, offset, bytes)
+    }
+
+    async fn discard(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        self.punch_with_links(0, offset, bytes)
+    }
+
+    async fn truncate(&self, bytes: u64) -> io::Result<()> {
+        self.data.file().set_len(self.data.head_bytes() + bytes)
     }
 
     async fn len(&self) -> io::Result<u64> {

@@ -55,9 +55,6 @@ struct Snapshot {
     generation: u64,
     /// True once the store has published a newer snapshot.
     is_outdated: AtomicBool,
-    /// Set by each get that reads from the disk. Compaction checks and clears this flag, and slows down if it was set,
-    /// to leave the disk to the gets.
-    was_read: Arc<AtomicBool>,
     /// A bit mask with one bit per slice of the token ring. A bit is set if some sorted file has no Bloom filter for
     /// that slice, so that lookups cannot rule the file out.
     open: u16,
@@ -94,17 +91,12 @@ impl KeyFilter {
     pub(crate) fn of_filters(filters: Vec<RunFilter>) -> KeyFilter {
         let names: Vec<RunName> = (1..=filters.len() as u32).map(RunName::at).collect();
         let runs = filters.into_iter().map(|filter| RunView { filter, records: None, share: None, directory_bytes: 0 });
-        KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0, Arc::default())
+        KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0)
     }
 
     /// Builds a snapshot of the Bloom filters and sparse indexes of a store's sorted files (`runs`). `layout` refers to
     /// each file by its index in `runs`.
-    pub(crate) fn of_runs(
-        layout: Arc<Layout>,
-        runs: Box<[RunView]>,
-        generation: u64,
-        was_read: Arc<AtomicBool>,
-    ) -> KeyFilter {
+    pub(crate) fn of_runs(layout: Arc<Layout>, runs: Box<[RunView]>, generation: u64) -> KeyFilter {
         let mut open = 0;
         for (tokens, stack) in layout.columns() {
             let is_open = |slice: &usize| stack.iter().any(|run| runs[*run as usize].filter.is_open(*slice));
@@ -113,7 +105,7 @@ impl KeyFilter {
         let fence_bytes = |run: &RunView| run.records.as_ref().map_or(0, |(fences, _)| fences.memory_bytes());
         let bytes = runs.iter().map(|run| run.filter.memory_bytes() + fence_bytes(run) + run.directory_bytes).sum();
         let (keys, is_outdated) = (runs.iter().map(|run| run.filter.keys()).sum(), AtomicBool::new(false));
-        KeyFilter(Arc::new(Snapshot { layout, runs, generation, is_outdated, was_read, open, bytes, keys }))
+        KeyFilter(Arc::new(Snapshot { layout, runs, generation, is_outdated, open, bytes, keys }))
     }
 
     /// True if some run may have a key with this token; false if definitely none has.
@@ -151,17 +143,6 @@ impl KeyFilter {
 
     pub(crate) fn generation(&self) -> u64 {
         self.0.generation
-    }
-
-    pub(crate) fn was_read(&self) -> &Arc<AtomicBool> {
-        &self.0.was_read
-    }
-
-    pub(crate) fn note_read(&self) {
-        // Store only if the flag is not set yet, so that the cache line stays shared between cores.
-        if !self.0.was_read.load(Ordering::Relaxed) {
-            self.0.was_read.store(true, Ordering::Relaxed);
-        }
     }
 
     /// True if the store has published a newer snapshot of its runs (sorted files). The disk space of runs that have

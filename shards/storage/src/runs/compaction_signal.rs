@@ -1,25 +1,22 @@
-//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`super::pressure`] decides on.
+//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`super::pace`] decides on.
 
-use super::pressure::{rest, write_delay_per_mib};
+use super::device::{SharedDevice, Unpaid};
+use super::pace::DeviceWork;
+use super::pressure::write_delay_per_mib;
 use super::state::lock;
-use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::time::Instant;
+use std::sync::{Condvar, Mutex, PoisonError};
 
-/// How long compaction works between two pauses.
-const WORK_INTERVAL: Duration = Duration::from_millis(2);
 /// The minimum output size, in bytes, for a merge to be included in the estimate of compaction throughput.
 const MEASURED_BYTES_MIN: u64 = 8 << 20;
 
 #[derive(Debug)]
-pub(crate) struct CompactionSignal {
+pub(super) struct CompactionSignal {
     state: Mutex<State>,
     changed: Condvar,
-    /// A flag that each get sets when it reads from the disk, so that compaction pauses longer. `None` if compaction
-    /// has no thread of its own, in which case it never pauses.
-    was_read: Option<Arc<AtomicBool>>,
+    /// `None` if compaction has no thread of its own, in which case it never pauses.
+    pub(super) device: Option<SharedDevice>,
 }
 
 #[derive(Debug, Default)]
@@ -27,14 +24,16 @@ struct State {
     is_due: bool,
     is_working: bool,
     is_stopping: bool,
-    since: Option<Instant>,
+    unpaid: Unpaid,
+    /// The pauses of the current step.
+    paused: Duration,
     pressure: f64,
     seconds_a_byte: f64,
 }
 
 impl CompactionSignal {
-    pub(crate) fn new(was_read: Option<Arc<AtomicBool>>) -> CompactionSignal {
-        CompactionSignal { state: Mutex::default(), changed: Condvar::new(), was_read }
+    pub(super) fn new(device: Option<SharedDevice>) -> CompactionSignal {
+        CompactionSignal { state: Mutex::default(), changed: Condvar::new(), device }
     }
 
     /// Wakes the compaction thread to check for work.
@@ -61,7 +60,7 @@ impl CompactionSignal {
             }
             None => self.changed.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
         };
-        (state.is_due, state.is_working, state.since) = (false, true, None);
+        (state.is_due, state.is_working, state.paused) = (false, true, Duration::ZERO);
         !state.is_stopping
     }
 
@@ -74,7 +73,7 @@ impl CompactionSignal {
     /// True while compaction has work.
     pub(super) fn is_busy(&self) -> bool {
         let state = lock(&self.state);
-        self.was_read.is_some() && (state.is_due || state.is_working)
+        self.device.is_some() && (state.is_due || state.is_working)
     }
 
     pub(super) fn set_pressure(&self, pressure: f64) {
@@ -90,10 +89,12 @@ impl CompactionSignal {
         }
     }
 
-    /// Records that compaction has written `bytes` bytes in `time`.
+    /// Records that a step of compaction has written `bytes` bytes in `time`, which includes its pauses.
     pub(super) fn note_speed(&self, bytes: u64, time: Duration) {
+        let mut state = lock(&self.state);
+        let worked = time.saturating_sub(core::mem::take(&mut state.paused));
         if MEASURED_BYTES_MIN <= bytes {
-            lock(&self.state).seconds_a_byte = time.as_secs_f64() / bytes as f64;
+            state.seconds_a_byte = worked.as_secs_f64() / bytes as f64;
         }
     }
 
@@ -103,24 +104,30 @@ impl CompactionSignal {
         write_delay_per_mib(state.pressure, state.seconds_a_byte)
     }
 
-    /// Throttles compaction by sleeping if a pause is due. Call it after each small unit of work.
+    /// The size of compaction's next read or write; `None` without a thread.
+    pub(super) fn piece_bytes(&self) -> Option<usize> {
+        let pressure = lock(&self.state).pressure;
+        self.device.as_ref().map(|device| device.piece_bytes(DeviceWork::Merge { pressure }))
+    }
+
+    /// Charges `bytes` bytes that compaction has read or written, and sleeps if a pause is due. Returns true if they
+    /// have completed a piece.
     ///
     /// # Errors
     /// `Interrupted` if the store is closing and the work must stop.
-    pub(crate) fn tick(&self) -> io::Result<()> {
-        let Some(was_read) = &self.was_read else { return Ok(()) };
+    pub(super) fn spend(&self, bytes: u64) -> io::Result<bool> {
+        let Some(device) = &self.device else { return Ok(false) };
         let mut state = lock(&self.state);
-        let worked = state.since.get_or_insert_with(Instant::now).elapsed();
-        if WORK_INTERVAL <= worked {
-            let pause = worked.mul_f64(rest(state.pressure, was_read.swap(false, Ordering::Relaxed)));
+        let piece = state.unpaid.add(bytes);
+        if let Some(bytes) = piece {
+            let pause = device.charge(DeviceWork::Merge { pressure: state.pressure }, bytes);
+            state.paused += pause;
             let rested = self.changed.wait_timeout_while(state, pause, |state| !state.is_stopping);
             state = rested.unwrap_or_else(PoisonError::into_inner).0;
-            state.since = None;
         }
         if state.is_stopping {
-            Err(io::Error::new(io::ErrorKind::Interrupted, "the storage engine has been shut down"))
-        } else {
-            Ok(())
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the storage engine has been shut down"));
         }
+        Ok(piece.is_some())
     }
 }

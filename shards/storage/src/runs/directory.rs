@@ -87,7 +87,7 @@ pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunNam
             Err(error) => return Err(error),
         }
     }
-    Ok((RunSet::new(runs, lost, 0, Arc::default()), newest))
+    Ok((RunSet::new(runs, lost, 0), newest))
 }
 
 /// Removes the obsolete key index that version 0.1.0 keeps next to the run files of a large store.

@@ -112,7 +112,7 @@ impl<D: RunDisk> StoreState<D> {
         let mut outline = OutlineBuilder::new(token_span(part));
         let mut buffer = ReadAhead::new(MERGE_AHEAD_BYTES);
         for at in 0..run.stretches().len() {
-            self.signal.tick()?;
+            self.spend(self.limits.stretch_bytes as u64)?;
             let tokens = run.tokens_of(at);
             if !part.counts_in(tokens) {
                 outline.skip();

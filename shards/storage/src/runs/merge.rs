@@ -10,7 +10,7 @@ use super::record::Kind;
 use super::run_set::RunSet;
 use super::state::{Placement, StoreState, lock};
 use super::writer::RunWriter;
-use crate::limits::MERGE_AHEAD_BYTES;
+use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::io;
@@ -55,15 +55,24 @@ impl<D: RunDisk> StoreState<D> {
         // Records overwritten in newer runs (SSTables) can only be found by an expensive lookup of each key. Drop them
         // only if enough of the data is garbage or the disk is full. Otherwise leave them to the next merge.
         let drops_replaced = weight.total() <= 8 * weight.dead || reason == Reason::FullDisk;
-        let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), MERGE_AHEAD_BYTES);
+        let ahead_bytes = self.signal.piece_bytes().map_or(MERGE_AHEAD_BYTES, |bytes| bytes.min(MERGE_AHEAD_BYTES));
+        let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), ahead_bytes);
         let mut lookup = Lookup::new(run_set);
         let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
         self.write_run(NEW_MERGE, |mut writer| {
             if area.first == 1 {
                 writer.set_oldest();
             }
+            if self.has_ample_room(bytes_max) {
+                writer.preallocate(weight.live.min(bytes_max))?;
+            }
             while let Some(newest) = merged.next()? {
-                self.signal.tick()?;
+                // The record and its index entry are read and written.
+                if self.spend(2 * (u64::from(newest.entry.spot.bytes) + INDEX_ENTRY_BYTES))?
+                    && let Some(bytes) = self.signal.piece_bytes()
+                {
+                    writer.set_write_bytes(bytes);
+                }
                 if cut.is_before(newest.token, writer.last_token(), writer.fill(newest.entry.spot.bytes, bytes_max)) {
                     break;
                 }

@@ -15,7 +15,7 @@
 //! | interface | [`store`], [`pages`], [`transfer`] |
 //! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`share`] |
 //! | compaction | [`compaction`], [`choice`], [`room`], [`merge`], [`pressure`], [`compaction_signal`], [`usage`], [`replaced`] |
-//! | rate limits | [`pace`], [`device_load`] |
+//! | rate limits | [`pace`], [`device_load`], [`device`] |
 //! | indexes in memory | [`indexes`], [`residency`], [`fences`], [`expiry`], [`outline`], [`index_files`], [`side_file`] |
 //! | one run | [`run`], [`writer`], [`format`], [`record`], [`read_ahead`] |
 //! | several runs | [`merged`], [`lookup`] |
@@ -23,6 +23,7 @@
 mod choice;
 mod compaction;
 mod compaction_signal;
+mod device;
 mod device_load;
 mod directory;
 mod expiry;
@@ -58,7 +59,8 @@ mod writer;
 
 use crate::disk::Disk;
 pub use compaction::Compacted;
-pub(crate) use compaction_signal::CompactionSignal;
+pub use device::SharedDevice;
+pub(crate) use device::SpareThrottle;
 pub use device_load::{DeviceLoad, DeviceMeter, DeviceOperation};
 pub(crate) use directory::{look, standing};
 pub(crate) use fences::Fences;

@@ -13,7 +13,7 @@ use super::usage::Weight;
 use crate::limits::{RunLimits, WRITE_DELAY_PER_MIB_MAX};
 use core::time::Duration;
 
-/// The backlog level at which compaction stops pausing and runs at full speed. The backlog (*pressure*) is measured on
+/// The backlog level at which compaction has no rate limit any more. The backlog (*pressure*) is measured on
 /// a scale from 0 to 2.
 pub(super) const FULL_SPEED: f64 = 1.0;
 /// The backpressure factor. At the highest backlog, logging `n` bytes takes as long as compaction needs to write `n`
@@ -30,12 +30,6 @@ pub(super) fn pressure(depth: usize, weight: Weight, limits: &RunLimits) -> f64 
     by_runs.max(by_space).clamp(0.0, 2.0)
 }
 
-/// Returns how long compaction should pause, as a multiple of the time that it has just worked. `is_read` is true if
-/// lookups read from the disk during that time, which lengthens the pause.
-pub(super) fn rest(pressure: f64, is_read: bool) -> f64 {
-    (FULL_SPEED - pressure).max(0.0) * if is_read { 3.0 } else { 1.0 }
-}
-
 /// Returns the least time that logging one MiB must take so that compaction can catch up. `seconds_a_byte` is the time
 /// that compaction takes per byte.
 pub(super) fn write_delay_per_mib(pressure: f64, seconds_a_byte: f64) -> Duration {
@@ -50,7 +44,7 @@ mod tests {
     #[test]
     fn compaction_speeds_up_before_writers_slow_down_and_writers_never_stop() {
         let at = |depth| pressure(depth, Weight::default(), &RunLimits::default());
-        assert_eq!([12, 18, 39, 60, 600].map(|depth| rest(at(depth), false)), [1.0, 1.0, 0.0, 0.0, 0.0]);
+        assert_eq!([12, 18, 39, 60, 600].map(at), [0.0, 0.0, FULL_SPEED, 2.0, 2.0]);
         let delays = [39, 40, 50, 60, 600].map(|depth| write_delay_per_mib(at(depth), 5e-9).as_millis());
         assert!(delays.is_sorted() && delays[0] == 0 && delays[1] < 3 && delays[4] == 41, "{delays:?}");
         let spent = Weight { live: 10 << 30, dead: 30 << 30 };

@@ -12,7 +12,7 @@ use super::run_set::{Part, RunSet};
 use super::side_file::{read_side_file, write_side_file};
 use super::state::{StoreState, lock};
 use crate::checked_json::CheckedJson;
-use crate::limits::MERGE_AHEAD_BYTES;
+use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -21,8 +21,6 @@ pub(crate) const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
 /// The number of records sampled from each new run to estimate how many bytes of older runs it supersedes. The estimate
 /// has an error of about 4 %.
 const SAMPLE_RECORDS: u64 = 512;
-/// The typical size of a key index entry, in bytes. Used to estimate how many records a run (SSTable) holds.
-const ENTRY_BYTES: u64 = 72;
 
 /// Maps the file name of each run (SSTable) to its garbage: the bytes of records that newer runs have overwritten.
 pub(super) type Replaced = BTreeMap<String, u64>;
@@ -54,7 +52,7 @@ impl<D: RunDisk> StoreState<D> {
             return Ok(());
         }
         // On a full disk every byte matters, so look up all records instead of a sample.
-        let records = (footer.directory_at - footer.summary_at) / ENTRY_BYTES;
+        let records = (footer.directory_at - footer.summary_at) / INDEX_ENTRY_BYTES;
         let each = if self.is_full() { 1 } else { (records / SAMPLE_RECORDS).max(1) };
         let mut merged = Merged::new([part.source(&[Tokens::ALL])], MERGE_AHEAD_BYTES);
         let (mut lookup, mut own_bytes) = (Lookup::new(run_set), 0);
@@ -66,7 +64,7 @@ impl<D: RunDisk> StoreState<D> {
             if !xxhash_rust::xxh3::xxh3_64(&hash).is_multiple_of(each) {
                 continue;
             }
-            self.signal.tick()?;
+            self.spend(self.limits.stretch_bytes as u64)?;
             match lookup.find(&newest.key, |area| area.last < name.area.first) {
                 Ok(Some((older, entry))) => older.usage().dead_bytes += each * u64::from(entry.spot.bytes),
                 Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),

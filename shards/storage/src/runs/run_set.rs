@@ -11,7 +11,6 @@ use super::run::Run;
 use crate::cold_get::RunFile;
 use crate::filter::{KeyFilter, RunFilter, RunView};
 use crate::record::Lsn;
-use core::sync::atomic::AtomicBool;
 use std::sync::Arc;
 
 /// The in-memory index of a run: its Bloom filter and its sparse index (fences).
@@ -84,14 +83,8 @@ pub(super) struct RunSet<D: RunDisk> {
 
 impl<D: RunDisk> RunSet<D> {
     /// Builds a set from `runs`, leaving out those that compaction has fully replaced. `generation` is the version of
-    /// the store's content. `was_read` tells compaction that lookups are reading the disk. Both are passed to the
-    /// [`KeyFilter`].
-    pub(super) fn new(
-        mut runs: Vec<(Arc<Run<D>>, RunIndex)>,
-        mut lost: Vec<RunName>,
-        generation: u64,
-        was_read: Arc<AtomicBool>,
-    ) -> RunSet<D> {
+    /// the store's content, which is passed to the [`KeyFilter`].
+    pub(super) fn new(mut runs: Vec<(Arc<Run<D>>, RunIndex)>, mut lost: Vec<RunName>, generation: u64) -> RunSet<D> {
         runs.sort_unstable_by_key(|(run, _)| (run.name.area.last, run.name.number));
         let mut names: Vec<RunName> = runs.iter().map(|(run, _)| run.name).collect();
         if !lost.is_empty() {
@@ -106,23 +99,17 @@ impl<D: RunDisk> RunSet<D> {
             names = parts.iter().map(|part| part.run.name).collect();
             layout = Layout::of(&names, &lost);
         }
-        RunSet::assemble(parts, lost, Arc::new(layout), generation, was_read)
+        RunSet::assemble(parts, lost, Arc::new(layout), generation)
     }
 
-    fn assemble(
-        parts: Vec<Part<D>>,
-        lost: Vec<RunName>,
-        layout: Arc<Layout>,
-        generation: u64,
-        was_read: Arc<AtomicBool>,
-    ) -> RunSet<D> {
+    fn assemble(parts: Vec<Part<D>>, lost: Vec<RunName>, layout: Arc<Layout>, generation: u64) -> RunSet<D> {
         let view_of = |Part { run, index, .. }: &Part<D>| RunView {
             filter: index.filter.clone(),
             records: index.fences.clone().map(|fences| (fences, run.clone() as Arc<dyn RunFile>)),
             share: run.name.shared.map(|shared| shared.share),
             directory_bytes: size_of_val(run.stretches()),
         };
-        let view = KeyFilter::of_runs(layout.clone(), parts.iter().map(view_of).collect(), generation, was_read);
+        let view = KeyFilter::of_runs(layout.clone(), parts.iter().map(view_of).collect(), generation);
         RunSet { parts, lost, layout, view }
     }
 
@@ -132,7 +119,7 @@ impl<D: RunDisk> RunSet<D> {
         let name = run.name;
         let runs = self.parts.iter().map(|part| (part.run.clone(), part.index.clone())).chain([(run, index)]);
         let generation = self.view.generation() + u64::from(changes_keys);
-        let next = RunSet::new(runs.collect(), self.lost.clone(), generation, self.view.was_read().clone());
+        let next = RunSet::new(runs.collect(), self.lost.clone(), generation);
         debug_assert!(
             self.parts.iter().all(|part| {
                 next.live_tokens(part.run.name).iter().all(|tokens| tokens.without(&part.live).is_empty())
@@ -175,7 +162,7 @@ impl<D: RunDisk> RunSet<D> {
             index: changed.remove(&run.name.number).unwrap_or_else(|| index.clone()),
         };
         let (parts, view) = (self.parts.iter().map(part).collect(), &self.view);
-        RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation(), view.was_read().clone())
+        RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation())
     }
 
     /// Returns the sequence number of the newest checkpoint (memtable flush) that any run covers, or 0 if there are no

@@ -13,6 +13,7 @@
 
 use super::RunDisk;
 use super::compaction_signal::CompactionSignal;
+use super::device::SharedDevice;
 use super::directory::open_runs;
 use super::index_files::{index_files, write_filter, write_outline};
 use super::name::{Area, RunName};
@@ -24,7 +25,7 @@ use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
 use super::writer::{RunWriter, WrittenRun};
 use crate::disk::run_ready;
-use crate::limits::{RunLimits, WOUNDS_MAX};
+use crate::limits::{AMPLE_FREE_BYTES, FREE_STEP_BYTES, RunLimits, WOUNDS_MAX};
 use crate::record::Lsn;
 use crate::sorted_store::token_at;
 use crate::wounds::Wound;
@@ -32,6 +33,9 @@ use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The charge for freeing [`FREE_STEP_BYTES`], in bytes. A trim transfers no data, so it costs less than a write.
+const FREE_STEP_COST_BYTES: u64 = FREE_STEP_BYTES / 16;
 
 pub(super) struct StoreState<D: RunDisk> {
     pub(super) disk: D,
@@ -85,13 +89,13 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Opens the runs (SSTables) on `disk`. `is_paced` is true if compaction has its own thread, and is throttled by
-    /// pauses.
+    /// Opens the runs (SSTables) on `disk`. `device` limits the rate of checkpoints and compaction; it is `None` if
+    /// compaction has no thread of its own.
     pub(super) fn open(
         disk: D,
         limits: RunLimits,
         index_bytes_max: usize,
-        is_paced: bool,
+        device: Option<SharedDevice>,
     ) -> io::Result<StoreState<D>> {
         let replaced = read_replaced(&disk);
         let (run_set, newest) = open_runs(&disk, replaced.keys().filter_map(|name| RunName::parse(name)))?;
@@ -103,7 +107,7 @@ impl<D: RunDisk> StoreState<D> {
                 (usage.dead_bytes, usage.is_counted) = (*bytes, true);
             }
         }
-        let signal = CompactionSignal::new(is_paced.then(|| run_set.view.was_read().clone()));
+        let signal = CompactionSignal::new(device);
         let (written_bytes, merged_bytes, horizon, is_full) = Default::default();
         let state = StoreState {
             disk,
@@ -139,6 +143,16 @@ impl<D: RunDisk> StoreState<D> {
     /// True if the disk has `bytes` bytes free, or if the file system does not report its free space.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         self.disk.space().is_none_or(|space| bytes <= space.free_bytes)
+    }
+
+    /// True if this is the store of a node, and its disk has ample space beside `bytes` more bytes.
+    pub(super) fn has_ample_room(&self, bytes: u64) -> bool {
+        self.signal.device.is_some() && !self.is_full() && self.has_room(bytes + AMPLE_FREE_BYTES)
+    }
+
+    /// Charges compaction for `bytes` bytes; see [`CompactionSignal::spend`]. A full disk has no rate limit.
+    pub(super) fn spend(&self, bytes: u64) -> io::Result<bool> {
+        self.signal.spend(if self.is_full() { 0 } else { bytes })
     }
 
     /// Reads the record of `key` by searching the full key indexes of the runs (SSTables). Returns `None` if the key is
@@ -255,9 +269,10 @@ impl<D: RunDisk> StoreState<D> {
             let is_done = retired.sets.is_empty() && retired.runs.is_empty();
             (retired.sets.first().cloned().unwrap_or_else(|| self.run_set()), is_done, unused)
         };
-        drop(unused);
+        let after_step = || self.has_ample_room(0) && self.spend(FREE_STEP_COST_BYTES).is_ok();
+        unused.into_iter().filter(|_| self.has_ample_room(0)).for_each(|run| run.discard(&after_step));
         for part in &oldest.parts {
-            if let Err(error) = part.run.punch(&part.live) {
+            if let Err(error) = part.run.punch(&part.live, &after_step) {
                 tracing::trace!(run = %part.run.name, %error, "cannot free disk space after compaction");
             }
         }

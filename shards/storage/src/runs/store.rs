@@ -3,16 +3,19 @@
 
 use super::RunDisk;
 use super::compaction::Compacted;
+use super::device::{SharedDevice, Unpaid};
 use super::directory::remove_old_index;
 use super::name::{RunName, Tokens};
+use super::pace::DeviceWork;
 use super::pages::PageBuffers;
 use super::record::Kind;
 use super::run_set::Part;
 use super::state::{StoreState, lock};
 use super::transfer::{Accept, imported_records};
+use super::writer::RunWriter;
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
-use crate::limits::{BACKGROUND_NICE, PAGE_BYTES, RunLimits};
+use crate::limits::{BACKGROUND_NICE, DEVICE_BURST, INDEX_ENTRY_BYTES, PAGE_BYTES, PIECE_BYTES_BEHIND, RunLimits};
 use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
@@ -56,7 +59,9 @@ impl RunStore {
         let failed = |error: io::Error| SortedStoreError::failed(&name, &error);
         let disk = StdDisk::open(path, &config.keyring).map_err(failed)?;
         remove_old_index(path).map_err(failed)?;
-        let state = Arc::new(StoreState::open(disk, RunLimits::default(), config.filter_bytes, true).map_err(failed)?);
+        let device = Some(SharedDevice::of(path));
+        let state =
+            Arc::new(StoreState::open(disk, RunLimits::default(), config.filter_bytes, device).map_err(failed)?);
         state.signal.wake();
         let shared = state.clone();
         let background = thread::Builder::new().name("rondo-runs".to_owned()).spawn(move || compaction_loop(&shared));
@@ -106,7 +111,7 @@ impl<D: RunDisk> RunStore<D> {
     /// Opens the store like `RunStore::on`, but with custom limits. `index_bytes` is the memory limit for Bloom
     /// filters, sparse indexes and block directories.
     pub fn with_limits(disk: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
-        Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, false)?), None))
+        Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, None)?), None))
     }
 
     /// The names of the live runs, ordered by number.
@@ -169,12 +174,23 @@ impl<D: RunDisk> RunStore<D> {
             if !state.has_room(table.bytes()) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
+            // Repair has paid for the objects that bypass the log already.
+            let (device, unpaid) = (state.signal.device.as_ref().filter(|_| !is_ingest), Unpaid::default());
             state.write_run(NEW_RUN, |mut writer| {
+                if state.has_ample_room(table.bytes()) {
+                    writer.preallocate(table.bytes())?;
+                }
                 for SortedEntry { token, routed, object, lsn } in table.in_ring_order() {
                     let key = stored_key(token, routed);
+                    let kind = if object.is_some() { Kind::Object } else { Kind::Removed };
+                    let object = object.map(Bytes::as_ref).unwrap_or_default();
                     if !is_ingest || state.lacks(&key)? {
-                        let kind = if object.is_some() { Kind::Object } else { Kind::Removed };
-                        writer.append(&key, lsn, kind, object.map(Bytes::as_ref).unwrap_or_default())?;
+                        writer.append(&key, lsn, kind, object)?;
+                    }
+                    if let Some(device) = device
+                        && let Some(bytes) = unpaid.add((key.len() + object.len()) as u64 + INDEX_ENTRY_BYTES)
+                    {
+                        pause_checkpoint(device, bytes, &mut writer, || table.is_awaited() || state.is_full());
                     }
                 }
                 state.add(NEW_RUN, writer, table.last_lsn())
@@ -190,6 +206,23 @@ impl<D: RunDisk> RunStore<D> {
         since: Option<Lsn>,
     ) -> Result<ScanPage, SortedStoreError> {
         self.state.scan(&self.buffers, tokens, limits, whole, since).map_err(|error| self.failed(&error))
+    }
+}
+
+/// Charges a piece of a checkpoint, and sleeps as long as the rate limiter requires and `is_urgent` returns false.
+fn pause_checkpoint<D: RunDisk>(
+    device: &SharedDevice,
+    bytes: u64,
+    writer: &mut RunWriter<D>,
+    is_urgent: impl Fn() -> bool,
+) {
+    if is_urgent() {
+        return writer.set_write_bytes(PIECE_BYTES_BEHIND);
+    }
+    writer.set_write_bytes(device.piece_bytes(DeviceWork::Checkpoint));
+    let until = Instant::now() + device.charge(DeviceWork::Checkpoint, bytes);
+    while let Some(left) = until.checked_duration_since(Instant::now()).filter(|_| !is_urgent()) {
+        thread::sleep(left.min(DEVICE_BURST));
     }
 }
 

@@ -6,7 +6,7 @@ use super::name::Tokens;
 use super::read_ahead::ReadAhead;
 use super::run::Run;
 use crate::disk::{DiskFile, run_ready};
-use crate::limits::PAGE_BYTES;
+use crate::limits::{FREE_STEP_BYTES, PAGE_BYTES};
 use crate::sorted_store::token_at;
 use core::ops::Range;
 use std::io;
@@ -149,8 +149,8 @@ impl<D: RunDisk> Run<D> {
     }
 
     /// Frees disk space by punching holes over the records and key index entries outside the token ranges `live`. The
-    /// caller must ensure that no reader still needs that data.
-    pub(super) fn punch(&self, live: &[Tokens]) -> io::Result<()> {
+    /// caller must ensure that no reader still needs that data. `after_step` may pause between two steps of a large hole.
+    pub(super) fn punch(&self, live: &[Tokens], after_step: &dyn Fn() -> bool) -> io::Result<()> {
         if self.usage().unpunched == live || self.stretches().is_empty() {
             return Ok(());
         }
@@ -161,7 +161,14 @@ impl<D: RunDisk> Run<D> {
         let end = self.footer().directory_at;
         let (mut free_from, mut punched_bytes) = (PAGE, 0);
         for used in records.chain(summaries).filter(|used| !used.is_empty()).chain(core::iter::once(end..end)) {
-            let hole = free_from.next_multiple_of(PAGE)..used.start / PAGE * PAGE;
+            let mut hole = free_from.next_multiple_of(PAGE)..used.start / PAGE * PAGE;
+            while hole.start + FREE_STEP_BYTES < hole.end {
+                run_ready(self.file().punch(hole.start, FREE_STEP_BYTES))?;
+                (hole.start, punched_bytes) = (hole.start + FREE_STEP_BYTES, punched_bytes + FREE_STEP_BYTES);
+                if !after_step() {
+                    break;
+                }
+            }
             if !hole.is_empty() {
                 run_ready(self.file().punch(hole.start, hole.end - hole.start))?;
                 punched_bytes += hole.end - hole.start;
@@ -171,5 +178,17 @@ impl<D: RunDisk> Run<D> {
         let mut usage = self.usage();
         (usage.unpunched, usage.punched_bytes) = (live.to_vec(), punched_bytes);
         Ok(())
+    }
+
+    /// Frees the records of a removed run step by step, for as long as `after_step` returns true. Closing the file frees
+    /// the rest at once. A file that other shards have inherited too is left alone, because they may still read it.
+    pub(super) fn discard(&self, after_step: &dyn Fn() -> bool) {
+        let steps = if self.name.shared.is_none() { self.footer().summary_at / FREE_STEP_BYTES } else { 0 };
+        for step in 0..steps {
+            let hole = (step * FREE_STEP_BYTES).max(PAGE)..(step + 1) * FREE_STEP_BYTES;
+            if run_ready(self.file().discard(hole.start, hole.end - hole.start)).is_err() || !after_step() {
+                return;
+            }
+        }
     }
 }

@@ -19,7 +19,7 @@ use crate::record::Lsn;
 use crate::sorted_store::token_at;
 use std::io;
 
-/// The size of one disk write, in bytes. A get that queues behind a write of this size waits about a millisecond.
+/// The default size of one disk write, in bytes. A get that queues behind a write of this size waits about a millisecond.
 const WRITE_BYTES: usize = 512 << 10;
 /// The number of bytes written between two syncs of a run file. It is small enough that a log sync does not wait long
 /// for the disk to flush its cache.
@@ -44,6 +44,8 @@ pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,
     file: D::File,
     stretch_bytes: usize,
+    write_bytes: usize,
+    is_preallocated: bool,
     /// The file offset at which the buffer `pending` will be written. When this offset reaches `sync_at`, the file is
     /// synced.
     at: u64,
@@ -68,6 +70,8 @@ impl<D: RunDisk> RunWriter<D> {
             disk,
             file,
             stretch_bytes,
+            write_bytes: WRITE_BYTES,
+            is_preallocated: false,
             at,
             sync_at,
             pending,
@@ -84,6 +88,22 @@ impl<D: RunDisk> RunWriter<D> {
     /// exist.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
+    }
+
+    /// Sets the size of the following writes, in bytes.
+    pub(super) fn set_write_bytes(&mut self, bytes: usize) {
+        self.write_bytes = bytes;
+    }
+
+    /// Allocates space for a run of about `bytes` bytes, so that the file is contiguous and its writes do not extend it.
+    /// The disk must support [`DiskFile::truncate`].
+    pub(super) fn preallocate(&mut self, bytes: u64) -> io::Result<()> {
+        self.is_preallocated = WRITE_BYTES as u64 <= bytes;
+        if self.is_preallocated {
+            run_ready(self.file.preallocate(bytes.next_multiple_of(PAGE_BYTES as u64)))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns how full the run would be after adding `more` bytes, as a fraction of the limit `bytes_max` (1 means
@@ -124,7 +144,7 @@ impl<D: RunDisk> RunWriter<D> {
         self.purgeable.add(entry.purge_at, entry.spot.bytes);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
-        if self.pending.len() < WRITE_BYTES { Ok(()) } else { self.write_pages() }
+        if self.pending.len() < self.write_bytes { Ok(()) } else { self.write_pages() }
     }
 
     fn end_stretch(&mut self) {
@@ -160,8 +180,8 @@ impl<D: RunDisk> RunWriter<D> {
     fn write_part(&mut self, part: &[u8]) -> io::Result<u64> {
         self.pending.resize(self.pending.len().next_multiple_of(PAGE_BYTES), 0);
         let offset = self.at + self.pending.len() as u64;
-        for piece in part.chunks(WRITE_BYTES) {
-            if WRITE_BYTES <= self.pending.len() {
+        for piece in part.chunks(self.write_bytes) {
+            if self.write_bytes <= self.pending.len() {
                 self.write_pages()?;
             }
             self.pending.extend_from_slice(piece);
@@ -191,6 +211,9 @@ impl<D: RunDisk> RunWriter<D> {
         self.pending.resize(end - FOOTER_BYTES, 0);
         self.pending.extend_from_slice(&footer.encode());
         self.write_pages()?;
+        if self.is_preallocated {
+            run_ready(self.file.truncate(self.at))?;
+        }
         let mut first_page = footer.encode().to_vec();
         first_page.resize(PAGE_BYTES, 0);
         self.write_at(&first_page, 0)?;

@@ -6,7 +6,9 @@ use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
-use crate::runs::{Kind, ReadAhead, Run, RunDisk, Source, Tokens, entries, look, standing};
+use crate::runs::{
+    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, look, standing,
+};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
 use crate::wounds::{Wound, Wounds};
@@ -30,6 +32,7 @@ pub fn check_shard_store(
     is_cancelled: &AtomicBool,
 ) -> Scrubbed {
     let (path, mut found) = (shard_path.join(STORE_DIR), Scrubbed::default());
+    let rate_limiter = SpareThrottle::new(SharedDevice::of(shard_path));
     let mut check = || -> io::Result<()> {
         let disk = StdDisk::open(&path, keyring)?;
         let names = standing(&disk)?;
@@ -59,6 +62,7 @@ pub fn check_shard_store(
                 check.check(stretch, tokens, &mut found, &|key, lsn| has_newer(&disk, key, lsn))?;
                 progress.advance(found.objects - before.0, found.bytes - before.1, place, names.len() as u64);
                 thread::sleep(began.elapsed() * rest_times);
+                rate_limiter.spend(found.objects - before.0, found.bytes - before.1);
             }
         }
         progress.advance(0, 0, 1, 1);

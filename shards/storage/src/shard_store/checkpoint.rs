@@ -88,6 +88,14 @@ impl ShardStore {
         self.log_bytes = 0;
     }
 
+    /// Lifts the rate limit of the checkpoint in progress, if there is one, because something waits for it.
+    pub fn hurry_checkpoint(&self) {
+        match &self.frozen {
+            Frozen::Waiting(frozen) | Frozen::Writing(frozen) => frozen.set_awaited(),
+            Frozen::None | Frozen::Settling(_) => {}
+        }
+    }
+
     /// Records that the checkpoint up to `lsn` is in the sorted store and in the manifest. The frozen entries may then
     /// move into the cache.
     pub fn checkpointed(&mut self, lsn: Lsn) {
