@@ -334,13 +334,15 @@ pub const FEW_OBJECTS: u32 = 16;
 /// Approximate number of objects that repair requests from another replica at a time. Merging them takes a few tenths
 /// of a millisecond, during which client requests wait.
 pub const WANTED_OBJECTS: u32 = 32;
-/// Maximum number of objects in one repair answer when the receiver merges them one by one. Bulk copies skip the merge
-/// and have a higher limit.
+/// Maximum number of objects that a repair pull merges at a time. A larger answer is merged in several steps.
 pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
 /// Maximum number of object hashes in one incremental repair request. The requester sends the hashes of its own
 /// recently written objects, so that the other replica can leave them out of its answer. The limit equals two pages of
 /// a store scan.
 pub const NAMED_CHANGES: usize = 1024;
+/// An incremental repair reads two lacking objects as one token range if at most this many others are between them.
+/// Reading those costs less than a seek of its own.
+pub const RANGE_GAP_OBJECTS_MAX: usize = 4;
 /// Time limit of the scan that finds recently written objects for an incremental repair. At the limit the scan returns
 /// a partial result. The limit is well below the requester's timeout, [`PULL_ANSWER_MIN`].
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);

@@ -12,7 +12,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::event::ScannedObject;
-use crate::limits::{CHANGE_SCAN_TIME_MAX, MERGED_OBJECTS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES};
+use crate::limits::{
+    CHANGE_SCAN_TIME_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, RANGE_GAP_OBJECTS_MAX,
+};
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::ring::{Token, TokenRange};
@@ -42,7 +44,8 @@ enum ChangeStage {
     Listing {
         lacking: Vec<TokenRange>,
         objects: usize,
-        is_adjacent: bool,
+        /// The number of known objects since the last lacking one.
+        gap: usize,
     },
     Reading {
         objects: Vec<KeyedObject>,
@@ -63,7 +66,7 @@ impl ChangeScan {
     pub(super) fn answering(since: Lsn, tokens: TokenRange, known: Vec<u64>, now: Instant) -> ChangeScan {
         let stage = match known.is_empty() {
             true => ChangeStage::Reading { objects: Vec::new(), bytes: 0 },
-            false => ChangeStage::Listing { lacking: Vec::new(), objects: 0, is_adjacent: false },
+            false => ChangeStage::Listing { lacking: Vec::new(), objects: 0, gap: 0 },
         };
         ChangeScan { stage, known: known.into_iter().collect(), ..ChangeScan::naming(since, tokens, now) }
     }
@@ -83,17 +86,17 @@ impl ChangeScan {
                 marks.extend(has_room.then_some((token, mark)));
                 has_room
             }
-            ChangeStage::Listing { is_adjacent, .. } if is_known => {
-                *is_adjacent = false;
+            ChangeStage::Listing { gap, .. } if is_known => {
+                *gap += 1;
                 true
             }
-            ChangeStage::Listing { objects, .. } if usize::from(MERGED_OBJECTS_MAX) <= *objects => false,
-            ChangeStage::Listing { lacking, objects, is_adjacent } => {
-                match lacking.last_mut().filter(|range| *is_adjacent || range.last == token) {
+            ChangeStage::Listing { objects, .. } if OBJECTS_ANSWER_MAX <= *objects => false,
+            ChangeStage::Listing { lacking, objects, gap } => {
+                match lacking.last_mut().filter(|range| *gap <= RANGE_GAP_OBJECTS_MAX || range.last == token) {
                     Some(range) => range.last = token,
                     None => lacking.push(TokenRange { first: token, last: token }),
                 }
-                (*objects, *is_adjacent) = (*objects + 1, true);
+                (*objects, *gap) = (*objects + 1, 0);
                 true
             }
             ChangeStage::Reading { objects, bytes } => {
@@ -102,7 +105,7 @@ impl ChangeScan {
                 *bytes += keyed.bytes();
                 // Leave out an object that would overflow the answer, unless it is the first. A message can hold one
                 // object of maximum size, but nothing more.
-                let is_full = OBJECTS_ANSWER_BYTES < *bytes || usize::from(MERGED_OBJECTS_MAX) <= objects.len();
+                let is_full = OBJECTS_ANSWER_BYTES < *bytes || OBJECTS_ANSWER_MAX <= objects.len();
                 let has_room = (objects.is_empty() || !is_full) && take_room(keyed.bytes());
                 objects.extend(has_room.then_some(keyed));
                 has_room

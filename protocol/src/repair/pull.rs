@@ -45,7 +45,7 @@ use core::time::Duration;
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use records::on_records;
 use requests::{Step, WantedNode};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 mod changes;
 mod comparison;
@@ -86,6 +86,8 @@ pub(crate) struct Pull {
     /// One flag for each object in the source replica's latest answer. It is true if incremental repair should already
     /// have delivered that object.
     covered: Vec<bool>,
+    /// The objects of the latest answer that have not been merged yet, each with its flag from `covered`.
+    unmerged: VecDeque<(KeyedObject, bool)>,
     /// The local log position to save as [`PullPosition::own`](super::scheduler::PullPosition::own). The next repair
     /// session sends the hashes of all local objects written after this position, so that the source replica can skip
     /// them.
@@ -162,6 +164,7 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
         changes: task.position.map(|position| ChangePull::new(position, tokens)),
         is_caught_up: false,
         covered: Vec::new(),
+        unmerged: VecDeque::new(),
         own: cx.state.durability.appended(),
         parts: if task.position.is_none() || task.is_asked { vec![TreeNode::WHOLE] } else { Vec::new() },
         wanted_nodes: Vec::new(),
@@ -186,6 +189,9 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         // keeps its computed hashes across retries, whereas incremental repair would start from scratch.
         pull.give_up_cursor(cx);
         return fail(ticket, operations, cx);
+    }
+    if !pull.unmerged.is_empty() {
+        return merging::merge_some(ticket, operations, cx);
     }
     let is_filling = pull.filling.is_some() || !pull.fills.is_empty();
     if is_filling && !cx.state.repair.ingest.admit(pull.task.group.vnode, pull.record_bytes, cx.now.instant) {

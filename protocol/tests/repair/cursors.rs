@@ -69,6 +69,18 @@ fn a_restart_lists_what_has_changed_and_fetches_what_was_missed() {
 }
 
 #[test]
+fn a_replica_that_was_away_gets_hundreds_of_objects_with_each_answer() {
+    let mut world = compared_world(PeerVersion::HIGHEST);
+    let cursors = world.saved_cursors(1);
+    write(&mut world, 0..1, 0..4000, -5000);
+    world.restart(1, cursors, |_| {});
+    world.repair();
+    assert_equal(&world);
+    assert_eq!(world.stats(1).repair_objects, 4000);
+    assert!(world.message_counts["Changes"] < 20 && !has_compared(&world), "{:?}", world.message_counts);
+}
+
+#[test]
 fn the_round_brings_many_changes_range_by_range_and_the_leaves_are_dropped() {
     let mut world = compared_world(PeerVersion::HIGHEST);
     write(&mut world, 0..2, 0..3 * NAMED_CHANGES, -5000);

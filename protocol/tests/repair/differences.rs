@@ -109,7 +109,8 @@ fn a_replica_pulls_no_faster_than_its_ceiling() {
     assert_equal(&world);
     let least = Duration::from_secs(2000 * 1000) / u32::try_from(shape.repair_rate).expect("it is less");
     assert!(begun + least * 9 / 10 < world.now.instant, "{begun:?} {:?}, {least:?}", world.now.instant);
-    assert!(world.now.instant < begun + least * 4, "{begun:?} {:?}, {least:?}", world.now.instant);
+    // The source is charged for its own pull too, and for the objects that it reads and does not send.
+    assert!(world.now.instant < begun + least * 8, "{begun:?} {:?}, {least:?}", world.now.instant);
 }
 
 #[test]

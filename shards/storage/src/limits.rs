@@ -106,6 +106,9 @@ pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
 /// The number of bytes that a scan first reads from the key index of a sorted file. This is roughly enough for one page
 /// of scan results.
 pub const SCAN_FIRST_SUMMARY_BYTES: usize = 32 << 10;
+/// The number of bytes that a scan first reads from the records of a sorted file, if its token range has that many. It
+/// takes hardly longer than one page, and usually covers a virtual node in a run that a checkpoint wrote.
+pub const SCAN_FIRST_RECORD_BYTES: usize = 32 << 10;
 /// The number of paginated scans whose read-ahead buffers are kept from one page to the next.
 pub const SCANS_REMEMBERED: usize = 8;
 /// The memory limit for the read-ahead buffers kept between scan pages, in bytes.

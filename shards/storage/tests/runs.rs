@@ -351,3 +351,30 @@ fn a_get_that_a_checkpoint_overtakes_starts_again_without_the_store_thread() {
         }
     }
 }
+
+/// Repair reads the objects that a replica lacks: single keys, short ranges, and pages that overlap.
+#[test]
+fn a_scan_of_a_few_keys_does_not_read_every_run_again() {
+    const RUNS: u64 = 20;
+    const ALL: u64 = 400 * RUNS;
+    let (disk, object) = (TracedDisk::default(), Bytes::from(vec![7; 100]));
+    let mut store = RunStore::on(disk.clone()).expect("opened");
+    let token = |key: u64| u128::MAX / u128::from(ALL) * u128::from(key);
+    for run in 0..RUNS {
+        let entry = |key| SortedEntry { token: token(key), routed: b"key", object: Some(&object), lsn: Lsn(run + 1) };
+        let entries = (run..ALL).step_by(RUNS as usize).map(entry);
+        write_checkpoint(&mut store, &table_of(entries, Lsn(run + 1))).expect("written");
+    }
+    let reads_of_a_scan = |keys: u64, step: usize| {
+        disk.take_reads();
+        for first in (0..).step_by(step).take(100) {
+            let limits = PageLimits { entries_max: 512, bytes_max: usize::MAX };
+            let page = store.scan_since(token(first), token(first + keys - 1), limits, true, Lsn(0)).expect("read");
+            assert_eq!(page.entries.len() as u64, keys);
+        }
+        disk.take_reads().0 as f64 / 100.0
+    };
+    let reads = [reads_of_a_scan(1, 71), reads_of_a_scan(2, 31), reads_of_a_scan(30, 15)];
+    println!("reads of a scan: {reads:?}");
+    assert!(reads.iter().all(|reads| *reads < 5.0), "{reads:?}");
+}

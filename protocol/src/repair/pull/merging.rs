@@ -8,6 +8,7 @@ use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
+use crate::limits::MERGED_OBJECTS_MAX;
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_any_planted, is_planted};
@@ -84,15 +85,27 @@ pub(super) fn take_in(
     if objects.is_empty() {
         return go_on(ticket, operations, cx);
     }
-    pull.stage = PullStage::Merging { left: objects.len() };
     let bytes = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
     cx.state.stats.repair_objects += objects.len() as u64;
     cx.state.stats.repair_moved_bytes += bytes;
-    cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
     if fills {
+        cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
         return fill(ticket, objects, operations, cx);
     }
-    for (KeyedObject { key, object }, is_covered) in objects.into_iter().zip(covered) {
+    pull.unmerged = objects.into_iter().zip(covered).collect();
+    merge_some(ticket, operations, cx);
+}
+
+/// Merges the next [`MERGED_OBJECTS_MAX`] objects of an answer. Requests run between two such steps.
+pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    let objects: Vec<_> = pull.unmerged.drain(..pull.unmerged.len().min(MERGED_OBJECTS_MAX.into())).collect();
+    pull.stage = PullStage::Merging { left: objects.len() };
+    let deadline = cx.now.instant + pull.patience();
+    operations.wake_at(ticket, deadline);
+    let bytes = objects.iter().map(|(keyed, _)| keyed.bytes() as u64).sum();
+    cx.state.repair.rate_limiter.spend(RepairTraffic::Objects, bytes, cx.now.instant);
+    for (KeyedObject { key, object }, is_covered) in objects {
         replica::absorb(Some(PulledBy { ticket, is_covered }), key, object, operations, cx);
     }
 }

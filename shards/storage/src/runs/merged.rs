@@ -52,6 +52,14 @@ type RunBuffers = (ReadAhead, ReadAhead);
 pub(super) struct Buffers(BTreeMap<u32, RunBuffers>);
 
 impl Buffers {
+    /// Counts the index blocks that are buffered. Each is given as run number and file offset.
+    pub(super) fn hits(&self, blocks: &[(u32, u64)]) -> usize {
+        blocks
+            .iter()
+            .filter(|(run, offset)| self.0.get(run).is_some_and(|(summary, _)| summary.reaches(*offset)))
+            .count()
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         self.0.values().map(|(summary, records)| summary.memory_bytes() + records.memory_bytes()).sum()
     }
@@ -67,6 +75,8 @@ pub(super) struct Ahead {
     pub(super) first_summary_bytes: usize,
     /// The size in bytes of the first read from the records section of each input file.
     pub(super) first_record_bytes: usize,
+    /// True if the buffers of an input that has ended are kept, because the next page continues in them.
+    pub(super) is_paged: bool,
 }
 
 /// A cursor that reads the entries of one input run of a merge.
@@ -95,6 +105,7 @@ pub(crate) struct Merged<D: RunDisk> {
     /// The indexes of the readers that have reached the end of their input. Their buffers are freed only after the
     /// caller has read the current record.
     ended: Vec<usize>,
+    is_paged: bool,
     /// The token ranges that the merge had to skip as unreadable. In these ranges, both the key index and the records
     /// of an input file are damaged.
     pub(crate) gaps: Vec<Wound>,
@@ -146,7 +157,15 @@ impl<D: RunDisk> Merged<D> {
         let first = |(index, reader): (usize, &Reader<D>)| Some((reader.ranges.last()?.from, index));
         let mut waiting: Vec<(u128, usize)> = readers.iter().enumerate().filter_map(first).collect();
         waiting.sort_unstable_by_key(|waiting| Reverse(*waiting));
-        Merged { readers, waiting, heads: BinaryHeap::new(), ended: Vec::new(), gaps: Vec::new(), replaced_bytes: 0 }
+        Merged {
+            readers,
+            waiting,
+            heads: BinaryHeap::new(),
+            ended: Vec::new(),
+            is_paged: ahead.is_paged,
+            gaps: Vec::new(),
+            replaced_bytes: 0,
+        }
     }
 
     pub(crate) fn next(&mut self) -> io::Result<Option<Newest>> {
@@ -194,7 +213,7 @@ impl<D: RunDisk> Merged<D> {
                 Err(error) => return Err(error),
             }
         }
-        self.ended.push(index);
+        self.ended.extend((!self.is_paged).then_some(index));
         Ok(())
     }
 

@@ -1,10 +1,12 @@
 //! Paged reads of token ranges. Scans read index entries, and exports to other replicas read whole records.
 
 use super::RunDisk;
-use super::merged::{Ahead, Buffers, Merged};
+use super::merged::{Ahead, Buffers, Merged, Source};
 use super::name::Tokens;
 use super::state::{StoreState, lock};
-use crate::limits::{SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED};
+use crate::limits::{
+    SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_RECORD_BYTES, SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED,
+};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
 use bytes::Bytes;
@@ -12,28 +14,24 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
 
-/// Keeps the read-ahead buffers of paged scans between pages, oldest first. Several scans can interleave, each in
-/// ascending token order. Buffers are therefore stored with the token at which their page ended, where the same scan's
-/// next page looks for them.
+/// Keeps the read-ahead buffers of paged scans between pages, oldest first. Several scans can interleave, and a page may
+/// begin a little before or after the end of the previous one. Buffers are therefore selected by their content.
 #[derive(Debug, Default)]
-pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
+pub(super) struct PageBuffers(Mutex<VecDeque<Buffers>>);
 
 impl PageBuffers {
-    /// Takes saved read-ahead buffers for a scan page that starts at `token`. Picks those of the page that ended
-    /// closest before `token`, or returns empty buffers if none can be taken.
-    fn take(&self, token: u128) -> Buffers {
+    /// Takes the saved buffers that hold most of the index blocks `needed`, each given as run number and file offset.
+    /// Returns empty buffers if none holds any.
+    fn take(&self, needed: &[(u32, u64)]) -> Buffers {
         let mut kept = lock(&self.0);
-        let closest = (0..kept.len()).filter(|at| kept[*at].0 <= token).max_by_key(|at| kept[*at].0);
-        // These buffers may belong to another scan. Take them only if this page starts where their page ended, or if
-        // all slots are in use.
-        let closest = closest.filter(|at| token - kept[*at].0 <= 1 || kept.len() == SCANS_REMEMBERED);
-        closest.and_then(|at| kept.remove(at)).map(|(_, buffers)| buffers).unwrap_or_default()
+        let best = kept.iter().map(|buffers| buffers.hits(needed)).zip(0..).max().filter(|(hits, _)| 0 < *hits);
+        best.and_then(|(_, at)| kept.remove(at)).unwrap_or_default()
     }
 
-    fn put(&self, token: u128, buffers: Buffers) {
+    fn put(&self, buffers: Buffers) {
         let mut kept = lock(&self.0);
-        kept.push_back((token, buffers));
-        let bytes = |kept: &VecDeque<(u128, Buffers)>| kept.iter().map(|(_, kept)| kept.memory_bytes()).sum::<usize>();
+        kept.push_back(buffers);
+        let bytes = |kept: &VecDeque<Buffers>| kept.iter().map(Buffers::memory_bytes).sum::<usize>();
         while SCANS_REMEMBERED < kept.len() || SCAN_BUFFERS_BYTES_MAX < bytes(&kept) {
             kept.pop_front();
         }
@@ -53,13 +51,23 @@ impl<D: RunDisk> StoreState<D> {
     ) -> io::Result<Option<u128>> {
         // Hold the snapshot of the runs until the page is read, so that compaction punches no holes into their files.
         let run_set = self.run_set();
-        let parts = run_set.parts.iter().filter(|part| part.counts_in(tokens) && since < Some(part.run.footer().upto));
-        let sources = parts.map(|part| part.source(&[tokens]));
-        let ahead =
-            Ahead { bytes_max: SCAN_AHEAD_BYTES, first_summary_bytes: SCAN_FIRST_SUMMARY_BYTES, first_record_bytes };
-        let mut merged = Merged::resume(sources, ahead, buffers.take(tokens.from));
+        let parts = run_set.parts.iter().enumerate();
+        let parts = parts.filter(|(_, part)| part.counts_in(tokens) && since < Some(part.run.footer().upto));
+        if tokens.from == tokens.to {
+            // Repair asks for single keys that a replica lacks. The filters rule out nearly all runs.
+            let parts = parts.filter(|(index, _)| run_set.view.may_have(*index, tokens.from));
+            return read(&mut Merged::new(parts.map(|(_, part)| part.source(&[tokens])), 0));
+        }
+        let sources: Vec<Source<D>> = parts.map(|(_, part)| part.source(&[tokens])).collect();
+        let first_block = |Source { run, .. }: &Source<D>| {
+            Some((run.name.number, run.stretches().get(run.stretches_in(tokens).start)?.summary_at))
+        };
+        let kept = buffers.take(&sources.iter().filter_map(first_block).collect::<Vec<_>>());
+        let (bytes_max, first_summary_bytes) = (SCAN_AHEAD_BYTES, SCAN_FIRST_SUMMARY_BYTES);
+        let ahead = Ahead { bytes_max, first_summary_bytes, first_record_bytes, is_paged: true };
+        let mut merged = Merged::resume(sources, ahead, kept);
         let next = read(&mut merged)?;
-        buffers.put(next.unwrap_or(tokens.to), merged.into_buffers());
+        buffers.put(merged.into_buffers());
         Ok(next)
     }
 
@@ -74,7 +82,7 @@ impl<D: RunDisk> StoreState<D> {
         since: Option<Lsn>,
     ) -> io::Result<ScanPage> {
         let mut page = ScanPage::default();
-        page.next = self.read_page(buffers, tokens, since, 0, |merged| {
+        page.next = self.read_page(buffers, tokens, since, SCAN_FIRST_RECORD_BYTES, |merged| {
             let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
             while let Some(newest) = merged.next()? {
                 // Entries skipped as older than `since` still take time to read, so count each as 1/16 of an entry

@@ -39,6 +39,11 @@ impl ReadAhead {
         self.stop = offset;
     }
 
+    /// True if `offset` is in the buffer, or directly follows it.
+    pub(super) fn reaches(&self, offset: u64) -> bool {
+        (self.at..=self.at + self.bytes.len() as u64).contains(&offset)
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes.len()
     }
