@@ -259,6 +259,11 @@ impl ShardCore {
         }
     }
 
+    /// Why this shard is not in sync. It has no meaning while the shard is in sync.
+    pub fn behind_cause(&self) -> repair::BehindCause {
+        self.state.repair.rounds.cause()
+    }
+
     /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart.
     pub fn saved_cursors(&self) -> Vec<u8> {
         self.state.repair.save(self.epoch(), self.state.durability.durable(), self.state.feeds.timeline.save())

@@ -16,6 +16,7 @@
 //! A *wound* is a range of tokens in which this replica may have lost data. A *hint* is an object at a node that is not
 //! a replica of its key. `docs/adr/0017` gives the rules.
 
+mod behind_cause;
 mod change_scan;
 mod command;
 mod complete;
@@ -38,6 +39,7 @@ pub mod store_scan;
 pub mod tree_node;
 pub(crate) mod wounds;
 
+pub use behind_cause::BehindCause;
 pub use command::RepairCommand;
 pub(crate) use fingerprints::Fingerprints;
 pub(crate) use ingest::ingested;

@@ -8,6 +8,7 @@ use core::num::NonZeroU16;
 use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::BehindCause;
 use crate::limits::{
     CURSOR_INTERVAL, HEAR_WHOLE_AFTER, HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL,
 };
@@ -93,6 +94,7 @@ pub(crate) struct RepairScheduler {
     /// The peer shards that have coordinated a Paxos write to a key of this shard without being replicas of that key.
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
+    cause: BehindCause,
     round_at: Instant,
     round_place: usize,
     cursor_round_at: Instant,
@@ -116,7 +118,12 @@ impl RepairScheduler {
         outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
         let positions: Vec<_> = self.positions().collect();
         let (round_at, cursor_round_at) = (now + REPAIR_INTERVAL, now + CURSOR_INTERVAL);
-        *self = RepairScheduler { outside_coordinators, round_at, cursor_round_at, ..RepairScheduler::default() };
+        if !self.pairs.is_empty() {
+            self.note_cause(BehindCause::ReplicasChanged);
+        }
+        let cause = self.cause;
+        *self =
+            RepairScheduler { cause, outside_coordinators, round_at, cursor_round_at, ..RepairScheduler::default() };
         for vnode in (usize::from(own.0)..view.ring.bits().count()).step_by(usize::from(shards.get())) {
             for copies in view.copies() {
                 let group = ReplicaGroup { vnode: VNode(vnode as u16), copies };
@@ -357,6 +364,7 @@ impl RepairScheduler {
     /// Queues pulls from a peer's shard that is reachable again, because writes may have been missed meanwhile.
     /// `shards` is the shard count of the peer's node.
     pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
+        self.note_cause(BehindCause::Reached(peer.node));
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
             if pair.source == peer.node && shard_of(pair.group.vnode, shards) == peer.shard {
@@ -369,7 +377,20 @@ impl RepairScheduler {
 
     /// Queues a pull of `group` from `holder`, which has data that this replica lacks.
     pub(super) fn missed(&mut self, group: ReplicaGroup, holder: NodeId, now: Instant) {
+        self.note_cause(BehindCause::MissedWrites);
         self.place(group, holder).into_iter().for_each(|place| self.fall_behind(place, now));
+    }
+
+    /// Records why pairs are about to fall behind, unless others are behind already.
+    fn note_cause(&mut self, cause: BehindCause) {
+        if self.tally.behind == self.tally.put_off {
+            self.cause = cause;
+        }
+    }
+
+    /// Why this replica is not in sync. It has no meaning while the replica is in sync.
+    pub(crate) fn cause(&self) -> BehindCause {
+        self.cause
     }
 
     fn fall_behind(&mut self, place: usize, now: Instant) {
@@ -413,6 +434,7 @@ impl RepairScheduler {
     /// Queues urgent pulls of a wounded vnode (one with lost data) from all its other replicas. Returns false if it has
     /// no other replica.
     pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
+        self.note_cause(BehindCause::DataLost);
         let places = self.places_of(vnode);
         for place in places.clone() {
             self.change(place, |pair| {

@@ -18,6 +18,7 @@ use crate::runtime::{Rest, sleep};
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::shard::slow_requests;
+use crate::status::catch_up::SyncChange;
 use crate::status::watch::ShardReport;
 
 /// The interval of the shard's periodic timer (*tick*), which checks deadlines. It is short compared with the
@@ -167,6 +168,7 @@ impl Reactor {
         counters.peers_lost = self.driver.links().losses();
         let stats = self.driver.core().stats();
         self.watch.set_sync(self.catch_up.look(&stats, self.now.instant));
+        self.log_sync_change();
         let of_node = self.scripts.troubles(self.now.instant).and(self.local.troubles(self.now.wall.millis()));
         self.watch.set_troubles(self.driver.troubles(self.now).and(of_node));
         let sync = self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and);
@@ -211,6 +213,21 @@ impl Reactor {
             redis_state,
         });
         self.watch.set_in_flight(self.unanswered());
+    }
+
+    fn log_sync_change(&mut self) {
+        let shard = self.index.0;
+        match self.catch_up.take_change(self.now.instant) {
+            Some(SyncChange::FellBehind) => {
+                let reason = self.driver.core().behind_cause().describe(self.driver.view());
+                let comparisons_left = self.watch.sync().comparisons_left;
+                tracing::info!(shard, reason, comparisons_left, "this replica is not in sync; repair is catching up");
+            }
+            Some(SyncChange::CaughtUp { after }) => {
+                tracing::info!(shard, seconds = after.as_secs(), "this replica is in sync again");
+            }
+            None => {}
+        }
     }
 
     /// Returns the number of client requests that are waiting for an answer from this shard or another one.

@@ -4,7 +4,7 @@
 use core::num::NonZeroU16;
 use std::collections::BTreeSet;
 
-use super::{Pair, RepairScheduler};
+use super::{BehindCause, Pair, RepairScheduler};
 use crate::limits::COMPARE_AFTER_LOSS;
 use crate::node::PeerShard;
 use crate::now::Instant;
@@ -14,6 +14,7 @@ impl RepairScheduler {
     /// Queues pulls of `group` from all other replicas, because any of them may have a write that this replica has
     /// missed.
     pub(crate) fn missed_of_any(&mut self, group: ReplicaGroup, now: Instant) {
+        self.note_cause(BehindCause::MissedWrites);
         for place in self.places_of(group.vnode) {
             if self.pairs[place].group == group {
                 self.fall_behind(place, now);
@@ -25,6 +26,7 @@ impl RepairScheduler {
     /// shard may have coordinated writes to any key in its virtual nodes, even keys that it does not replicate. So all
     /// those virtual nodes are repaired from every other replica. `shards` is the shard count of the peer's node.
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
+        self.note_cause(BehindCause::Notified(peer.node));
         for place in 0..self.pairs.len() {
             if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
                 self.fall_behind(place, now);
@@ -35,6 +37,7 @@ impl RepairScheduler {
     /// Queues repair pulls of all replica groups from all their other replicas, because this replica has missed a write
     /// in an unknown group.
     pub(crate) fn missed_something(&mut self, now: Instant) {
+        self.note_cause(BehindCause::ReplicasChanged);
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
     }
 
@@ -49,6 +52,7 @@ impl RepairScheduler {
     /// the other replicas. Repair waits for [`COMPARE_AFTER_LOSS`], so that those writes can reach the other replicas
     /// first.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
+        self.note_cause(BehindCause::Unreachable(peer.node));
         let is_outside = self.outside_coordinators.remove(&peer);
         let is_coordinated =
             |pair: &&Pair| (is_outside || pair.source == peer.node) && shard_of(pair.group.vnode, shards) == peer.shard;

@@ -247,3 +247,15 @@ fn groups_are_compared_when_a_peer_is_lost_that_has_changed_registers_without_a_
     rounds.lost(outside, NonZeroU16::MIN, NOW);
     assert_eq!(rounds.tally().behind, 2 * VNODES);
 }
+
+#[test]
+fn the_cause_is_the_first_event_since_the_replica_was_in_sync() {
+    let (mut rounds, peer) = (settled(), PeerShard { node: node("n2"), shard: ShardIndex(0) });
+    assert_eq!(rounds.cause(), BehindCause::Started);
+    rounds.missed_from(peer, NonZeroU16::MIN, NOW);
+    rounds.missed_something(NOW);
+    assert!(rounds.cause().describe(&view()).starts_with("n2 could not deliver writes"));
+    pull_all(&mut rounds, |_| true);
+    rounds.owe(VNode(1), NOW);
+    assert_eq!(rounds.cause(), BehindCause::DataLost);
+}
