@@ -414,6 +414,10 @@ pub const SILENT_SOURCE_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// run sooner. The retry is needed before tombstones can be purged: that requires a successful fetch from every other
 /// replica, each with complete data.
 pub const HEAR_WHOLE_AFTER: Duration = Duration::from_secs(2);
+/// How often a replica pulls the keys of an unreachable coordinator from the other replicas. A replica that reports
+/// being in sync then lacks no write that is twice this old. With 1,024 virtual nodes a node sends 200 small requests a
+/// second for it.
+pub const UNREACHABLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between losing contact with a node and starting repair with the remaining replicas. The lost node's last
 /// writes may not have reached this replica. The delay lets them arrive at the other replicas first, so that repair
 /// finds them there.

@@ -21,12 +21,14 @@ use crate::view::ClusterView;
 pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
+use unreachable::Checks;
 
 mod cursors;
 mod missed;
 mod pair;
 #[cfg(test)]
 mod tests;
+mod unreachable;
 
 /// The earliest possible due time, which puts a repair session at the front of the queue.
 ///
@@ -95,6 +97,7 @@ pub(crate) struct RepairScheduler {
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
     cause: BehindCause,
+    checks: Checks,
     round_at: Instant,
     round_place: usize,
     cursor_round_at: Instant,
@@ -121,9 +124,16 @@ impl RepairScheduler {
         if !self.pairs.is_empty() {
             self.note_cause(BehindCause::ReplicasChanged);
         }
-        let cause = self.cause;
-        *self =
-            RepairScheduler { cause, outside_coordinators, round_at, cursor_round_at, ..RepairScheduler::default() };
+        let (cause, mut checks) = (self.cause, core::mem::take(&mut self.checks));
+        checks.unreachable.retain(|peer, _| view.ring.node(peer.node).is_some());
+        *self = RepairScheduler {
+            cause,
+            checks,
+            outside_coordinators,
+            round_at,
+            cursor_round_at,
+            ..RepairScheduler::default()
+        };
         for vnode in (usize::from(own.0)..view.ring.bits().count()).step_by(usize::from(shards.get())) {
             for copies in view.copies() {
                 let group = ReplicaGroup { vnode: VNode(vnode as u16), copies };
@@ -149,11 +159,13 @@ impl RepairScheduler {
         // Keep the incremental repair cursors. This node has remained a replica of these groups, so it still has
         // everything that it merged.
         positions.into_iter().for_each(|(group, source, position)| self.set_position(group, source, Some(position)));
+        self.plan_checks(now);
     }
 
     /// Starts the next pull that is due. Periodic pulls come first, because they are rare; then the most urgent queued
     /// pull.
     pub(super) fn next(&mut self, now: Instant) -> Option<PullTask> {
+        self.queue_checks(now);
         if let Some(task) = self.next_of_round(now).or_else(|| self.next_by_cursor(now)) {
             return Some(task);
         }
@@ -227,7 +239,7 @@ impl RepairScheduler {
     pub(super) fn next_at(&self) -> Option<Instant> {
         let queued = Urgency::ALL.into_iter().filter_map(|urgency| self.first_of(urgency));
         let round = (!self.pairs.is_empty()).then_some(self.round_at);
-        queued.map(|(_, at, _)| at).chain(round).chain(self.next_cursor_round()).min()
+        queued.map(|(_, at, _)| at).chain(round).chain(self.next_cursor_round()).chain(self.checks.next_at()).min()
     }
 
     /// Records the end of a repair pull; `is_pulled` is true if it succeeded. A failed pull is queued again if it is
@@ -245,6 +257,7 @@ impl RepairScheduler {
                 // next one.
                 let is_behind_again = matches!(pair.queued, Some((Urgency::Wounded | Urgency::Returned, _)));
                 (pair.is_pulled, pair.is_owed, pair.is_filled) = (!is_behind_again, false, false);
+                pair.awaits_check = false;
                 pair.mute_until = pair.mute_until.filter(|until| task.begun < *until);
                 // If an operator requested a comparison during this repair session, keep the request for the next one.
                 pair.is_asked &= pair.queued.is_some();
@@ -365,6 +378,10 @@ impl RepairScheduler {
     /// `shards` is the shard count of the peer's node.
     pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.note_cause(BehindCause::Reached(peer.node));
+        // A node that has restarted with another number of shards is reported as reachable shard by shard.
+        let is_back = |lost: &PeerShard, known| lost.node == peer.node && (lost.shard == peer.shard || known != shards);
+        self.checks.unreachable.retain(|lost, coordinator| !is_back(lost, coordinator.shards));
+        self.plan_checks(now);
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
             if pair.source == peer.node && shard_of(pair.group.vnode, shards) == peer.shard {

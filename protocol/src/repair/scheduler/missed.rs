@@ -2,9 +2,9 @@
 //! them.
 
 use core::num::NonZeroU16;
-use std::collections::BTreeSet;
 
-use super::{BehindCause, Pair, RepairScheduler};
+use super::unreachable::Coordinator;
+use super::{BehindCause, RepairScheduler};
 use crate::limits::COMPARE_AFTER_LOSS;
 use crate::node::PeerShard;
 use crate::now::Instant;
@@ -53,10 +53,10 @@ impl RepairScheduler {
     /// first.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         self.note_cause(BehindCause::Unreachable(peer.node));
-        let is_outside = self.outside_coordinators.remove(&peer);
-        let is_coordinated =
-            |pair: &&Pair| (is_outside || pair.source == peer.node) && shard_of(pair.group.vnode, shards) == peer.shard;
-        let groups: BTreeSet<ReplicaGroup> = self.pairs.iter().filter(is_coordinated).map(|pair| pair.group).collect();
+        let coordinator = Coordinator { peer, shards, is_outside: self.outside_coordinators.remove(&peer) };
+        let groups = coordinator.groups(&self.pairs);
+        self.checks.unreachable.insert(peer, coordinator);
+        self.plan_checks(now);
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
             if groups.contains(&pair.group) && pair.source != peer.node {

@@ -24,6 +24,8 @@ pub(super) struct Pair {
     pub(super) is_asked: bool,
     /// True if the pull is postponed because the source was unreachable.
     pub(super) is_put_off: bool,
+    /// True if a check ([`super::unreachable`]) was queued, and no pull has succeeded since.
+    pub(super) awaits_check: bool,
     pub(super) is_running: bool,
     /// True if this repair was delayed because the same replica group was being repaired from another source.
     pub(super) is_waiting: bool,
@@ -67,6 +69,7 @@ impl Pair {
             mute_until: None,
             is_asked: false,
             is_put_off: false,
+            awaits_check: false,
             is_running: false,
             is_waiting: false,
             is_filled: false,

@@ -259,3 +259,35 @@ fn the_cause_is_the_first_event_since_the_replica_was_in_sync() {
     rounds.owe(VNode(1), NOW);
     assert_eq!(rounds.cause(), BehindCause::DataLost);
 }
+
+#[test]
+fn the_groups_of_an_unreachable_coordinator_are_checked_until_it_returns() {
+    use crate::limits::UNREACHABLE_CHECK_INTERVAL;
+    use crate::repair::messages::RepairCursor;
+    use crate::ticket::Lsn;
+    let (mut rounds, away) = (settled(), PeerShard { node: node("n3"), shard: ShardIndex(0) });
+    let position = PullPosition { cursor: RepairCursor { run: 1, lineage: 1, upto: Lsn(1) }, own: Lsn(1) };
+    rounds.pairs.clone().iter().for_each(|pair| rounds.set_position(pair.group, pair.source, Some(position)));
+    let mut now = NOW;
+    // Returns the sources of the pulls in one interval, and the pairs that are behind afterwards.
+    let mut interval = |rounds: &mut RepairScheduler, succeeds| {
+        let (end, mut sources) = (now + UNREACHABLE_CHECK_INTERVAL, Vec::new());
+        while let Some(at) = rounds.next_at().filter(|at| *at < end) {
+            now = now.max(at);
+            let Some(task) = rounds.next(now) else { continue };
+            sources.push(task.source);
+            rounds.ended(task, succeeds, now);
+        }
+        now = end;
+        (sources, rounds.tally().behind)
+    };
+    rounds.lost(away, NonZeroU16::MIN, NOW);
+    interval(&mut rounds, true);
+    assert_eq!(interval(&mut rounds, true), (vec![node("n2"); VNODES], 0));
+    assert_eq!(interval(&mut rounds, false), (vec![node("n2"); VNODES], 0));
+    assert_eq!(interval(&mut rounds, false).1, VNODES, "the checks are overdue");
+    assert_eq!(rounds.cause(), BehindCause::Unreachable(node("n3")));
+    rounds.returned(away, NonZeroU16::MIN, NOW);
+    assert_eq!(interval(&mut rounds, true).1, 0);
+    assert_eq!(interval(&mut rounds, true), (Vec::new(), 0));
+}
