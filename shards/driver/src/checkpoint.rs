@@ -70,8 +70,9 @@ impl Shard {
             self.checkpoint.wanted = self.store.freeze();
             self.checkpoint.begun_at = now.instant;
         }
-        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving || self.store.is_overloaded();
-        if is_awaited || self.outpaces_checkpoint(now.instant) {
+        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
+        let is_short_of_space = self.store.is_overloaded() || self.disk.condition() == DiskCondition::Full;
+        if is_awaited || is_short_of_space || self.outpaces_checkpoint(now.instant) {
             self.store.hurry_checkpoint();
         }
         if let Some(table) = self.checkpoint.wanted.take() {

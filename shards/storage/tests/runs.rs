@@ -378,3 +378,38 @@ fn a_scan_of_a_few_keys_does_not_read_every_run_again() {
     println!("reads of a scan: {reads:?}");
     assert!(reads.iter().all(|reads| *reads < 5.0), "{reads:?}");
 }
+
+/// Writes a run of 17 MiB into the store of a node, opens its file, and lets the store replace it.
+fn replaced_run(keep: impl Fn(&Path, &fs::File)) -> (u64, u64) {
+    use std::os::unix::fs::MetadataExt;
+    let home = tempfile::tempdir().expect("a directory");
+    let (cache_bytes, filter_bytes) = (1 << 20, 1 << 20);
+    let config = rondo_storage::StoreConfig { engine: Engine::Sled, cache_bytes, filter_bytes, keyring: keyring() };
+    let (directory, object) = (home.path().join("runs"), Bytes::from(vec![7; 1 << 20]));
+    let mut store = RunStore::open(&directory, &config).expect("opened");
+    let entry = |key| SortedEntry { token: token(key), routed: b"key", object: Some(&object), lsn: Lsn(1) };
+    write_checkpoint(&mut store, &table_of((0..17).map(entry), Lsn(1))).expect("written");
+    store.settle();
+    let mut paths = fs::read_dir(&directory).expect("listed").map(|entry| entry.expect("listed").path());
+    let path = paths.find(|path| path.metadata().is_ok_and(|about| 17 << 20 < about.len())).expect("a run");
+    let file = fs::File::open(&path).expect("opened");
+    let mut end = [0; 64];
+    let length = file.metadata().expect("measured").len();
+    std::os::unix::fs::FileExt::read_exact_at(&file, &mut end, length - 64).expect("read");
+    assert_ne!(end, [0; 64], "the footer is at the end, not preallocated space");
+    keep(&path, &file);
+    store.drop_ranges(&[(0, u128::MAX)])().expect("dropped");
+    store.settle();
+    assert!(!path.exists());
+    let free = StdDisk::open(&directory, &keyring()).expect("a disk").space().map_or(0, |space| space.free_bytes);
+    (file.metadata().expect("measured").blocks() >> 11, free)
+}
+
+#[test]
+fn a_replaced_run_is_freed_in_steps_unless_a_backup_reads_it_or_it_has_another_name() {
+    let (locked, _) = replaced_run(|_, file| file.lock_shared().expect("locked"));
+    let (linked, _) = replaced_run(|path, _| fs::hard_link(path, path.with_file_name("../link")).expect("linked"));
+    assert_eq!((locked, linked), (17, 17), "MiB that are left");
+    let (left, free) = replaced_run(|_, _| ());
+    assert!(left == 1 || free < 2 * rondo_storage::limits::AMPLE_FREE_BYTES, "{left} MiB are left");
+}

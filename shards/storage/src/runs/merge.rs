@@ -64,7 +64,7 @@ impl<D: RunDisk> StoreState<D> {
                 writer.set_oldest();
             }
             if self.has_ample_room(bytes_max) {
-                writer.preallocate(weight.live.min(bytes_max))?;
+                writer.preallocate(weight.live.min(bytes_max));
             }
             while let Some(newest) = merged.next()? {
                 // The record and its index entry are read and written.

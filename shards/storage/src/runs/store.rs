@@ -178,7 +178,7 @@ impl<D: RunDisk> RunStore<D> {
             let (device, unpaid) = (state.signal.device.as_ref().filter(|_| !is_ingest), Unpaid::default());
             state.write_run(NEW_RUN, |mut writer| {
                 if state.has_ample_room(table.bytes()) {
-                    writer.preallocate(table.bytes())?;
+                    writer.preallocate(table.bytes());
                 }
                 for SortedEntry { token, routed, object, lsn } in table.in_ring_order() {
                     let key = stored_key(token, routed);

@@ -97,12 +97,11 @@ impl<D: RunDisk> RunWriter<D> {
 
     /// Allocates space for a run of about `bytes` bytes, so that the file is contiguous and its writes do not extend it.
     /// The disk must support [`DiskFile::truncate`].
-    pub(super) fn preallocate(&mut self, bytes: u64) -> io::Result<()> {
+    pub(super) fn preallocate(&mut self, bytes: u64) {
         self.is_preallocated = WRITE_BYTES as u64 <= bytes;
         if self.is_preallocated {
-            run_ready(self.file.preallocate(bytes.next_multiple_of(PAGE_BYTES as u64)))
-        } else {
-            Ok(())
+            // Best effort: the estimate may be too high, and the writes report a real lack of space.
+            let _ = run_ready(self.file.preallocate(bytes.next_multiple_of(PAGE_BYTES as u64)));
         }
     }
 
