@@ -57,6 +57,8 @@ pub enum StorageBug {
     NoLowestSpareRate,
     /// Planted bug: merges have no rate of their own, and share the spare rate with backups and repair.
     MergesWaitForSpareRate,
+    /// Planted bug: background work uses the device at full speed, however slow requests become.
+    BackgroundUnpaced,
     /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
     PurgeUncoversOlder,
     /// Planted bug: a backup omits the objects that were imported in bulk.

@@ -8,6 +8,8 @@ use core::time::Duration;
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::reply::DataReply;
+use rondo_storage::limits::DEVICE_WINDOW;
+use rondo_storage::{DeviceLimiter, DeviceMeter, DeviceOperation, DeviceWork};
 
 use crate::random::Random;
 use crate::shard::Output;
@@ -23,12 +25,14 @@ const REPLY_MICROS: usize = 12;
 const READ_MICROS: usize = 20;
 const APPEND_MICROS: usize = 8;
 /// The time for which a read or a log operation occupies the device: 25,000 operations a second.
-pub const OPERATION_TIME: Duration = Duration::from_micros(40);
+const OPERATION_TIME: Duration = Duration::from_micros(40);
+/// The rate at which the whole disk reads large pieces, in bytes a microsecond. A piece delays all shards alike.
+const DISK_BYTES_A_MICRO: usize = 400;
 /// The latency of an operation beyond its time in the queue.
 const LATENCY_MICROS: (u32, u32) = (80, 300);
 
 /// The speed and the queue of one node's hardware.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Hardware {
     /// The factor by which the core is slower than the table says.
     pub core_times: u32,
@@ -36,11 +40,17 @@ pub struct Hardware {
     pub disk_delay: Duration,
     /// When the device has worked off its queue.
     device_free_at: Instant,
+    /// The bytes that background work has read.
+    pub background_bytes: usize,
+    limiter: DeviceLimiter,
+    meter: DeviceMeter,
+    reported_at: Instant,
 }
 
 impl Default for Hardware {
     fn default() -> Hardware {
-        Hardware { core_times: 1, disk_delay: Duration::ZERO, device_free_at: Instant(0) }
+        let (disk_delay, device_free_at, background_bytes, limiter, meter, reported_at) = Default::default();
+        Hardware { core_times: 1, disk_delay, device_free_at, background_bytes, limiter, meter, reported_at }
     }
 }
 
@@ -57,8 +67,29 @@ impl Hardware {
         MICRO * micros as u32 * self.core_times
     }
 
+    /// Queues an operation for which a request waits, and returns the time until it ends.
+    pub fn operation_time(&mut self, operation: DeviceOperation, now: Instant, random: &mut Random) -> Duration {
+        let time = self.device_time(OPERATION_TIME, now, random);
+        self.meter.note_operation(operation, time);
+        if self.reported_at + DEVICE_WINDOW <= now {
+            self.reported_at = now;
+            self.limiter.report(self.meter.take(), now - Instant(0));
+        }
+        time
+    }
+
+    /// Queues one piece of background work, as the node's rate limiter sizes it. Returns the time until the worker
+    /// begins its next piece.
+    pub fn piece_time(&mut self, now: Instant, random: &mut Random) -> Duration {
+        let since_start = now - Instant(0);
+        let bytes = self.limiter.piece_bytes(DeviceWork::Spare, since_start);
+        self.background_bytes += bytes;
+        let time = self.device_time(MICRO * (bytes / DISK_BYTES_A_MICRO) as u32, now, random);
+        time + self.limiter.charge(DeviceWork::Spare, bytes as u64, since_start + time)
+    }
+
     /// Queues an operation that occupies the device for `occupied`, and returns the time until it ends.
-    pub fn device_time(&mut self, occupied: Duration, now: Instant, random: &mut Random) -> Duration {
+    fn device_time(&mut self, occupied: Duration, now: Instant, random: &mut Random) -> Duration {
         self.device_free_at = self.device_free_at.max(now) + occupied;
         let latency = random.time(MICRO * LATENCY_MICROS.0, MICRO * LATENCY_MICROS.1);
         self.device_free_at - now + latency + self.disk_delay

@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 92] = [
+    pub const ALL: [Bug; 93] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -140,6 +140,7 @@ impl Bug {
         Bug::Storage(StorageBug::ReplacedIsExported),
         Bug::Storage(StorageBug::FillBypassesCatalogue),
         Bug::Storage(StorageBug::OutdatedCatalogueCounts),
+        Bug::Storage(StorageBug::BackgroundUnpaced),
     ];
 
     pub fn name(self) -> String {
@@ -432,7 +433,9 @@ impl Bug {
 
     /// For bugs that cost time or availability: the event beside which the objective is missed.
     fn event(self) -> Option<Event> {
-        let Bug::Protocol(bug) = self else { return None };
+        let Bug::Protocol(bug) = self else {
+            return (self == Bug::Storage(StorageBug::BackgroundUnpaced)).then_some(Event::Backup);
+        };
         match bug {
             ProtocolBug::NoHedge | ProtocolBug::OverdueAskedFirst => Some(Event::SlowDisk),
             ProtocolBug::NewEpochFailsPut => Some(Event::Epochs),

@@ -141,7 +141,7 @@ impl DeviceLimiter {
     /// The rate that is reserved for `work`, in bytes a second; `None` if it has no limit.
     fn own_rate(&self, work: DeviceWork, now: Duration) -> Option<f64> {
         match work {
-            _ if self.is_idle(now) => None,
+            _ if self.is_idle(now) || is_planted(StorageBug::BackgroundUnpaced) => None,
             DeviceWork::Checkpoint => Some(CHECKPOINT_TIMES_INFLOW * self.inflow),
             DeviceWork::Merge { pressure } => {
                 (pressure < FULL_SPEED).then(|| MERGE_TIMES_INFLOW * self.inflow / (FULL_SPEED - pressure))

@@ -5,6 +5,7 @@ use core::time::Duration;
 use super::{MILLI, Run};
 use crate::checkers::Violation;
 use crate::fault::{Fault, Seat};
+use crate::world::Occurrence;
 
 /// The node that an event hits.
 pub const FAULTY: Seat = Seat(2);
@@ -27,6 +28,8 @@ pub enum Event {
     Wipe,
     /// A sixteenth node joins, and gets its part of the keys.
     Join,
+    /// All 16 shards of each node read their data for a backup or a scrub.
+    Backup,
     /// A new epoch begins four times a second.
     Epochs,
     /// One node reaches its clients but no peer.
@@ -76,6 +79,11 @@ impl Run {
                     let stall = || Fault::Stall { node, shard: 0, time: MILLI * 15 };
                     let count = time.as_millis() / 500;
                     faults.extend((0..count).map(|_| (world.random.time(Duration::ZERO, time), stall())));
+                }
+            }
+            Event::Backup => {
+                for seat in world.cluster.seats() {
+                    (0..16).for_each(|_| world.schedule.at(now, Occurrence::Background(seat, now + time)));
                 }
             }
             Event::SlowDisk => world.hardware[FAULTY.0].disk_delay = MILLI * 30,

@@ -11,6 +11,7 @@ mod load;
 use core::time::Duration;
 
 use rondo_protocol::now::Instant;
+use rondo_storage::limits::SPARE_RATE_MIN;
 
 use crate::checkers::Violation;
 use crate::costs::Hardware;
@@ -99,6 +100,9 @@ impl Run {
         self.require(failed == 0, "requests have failed")?;
         self.require(get_p99 < P99_MAX, "the P99 of gets is 10 ms or more")?;
         self.require(put_p99 < P99_MAX || event == Event::Stalls, "the P99 of puts is 10 ms or more")?;
+        let read = self.world.hardware.iter().map(|hardware| hardware.background_bytes).min().unwrap_or_default();
+        let has_progressed = SPARE_RATE_MIN * scale.time.as_secs() <= read as u64;
+        self.require(has_progressed || event != Event::Backup, "a backup is slower than the lowest spare rate")?;
         self.require(get_max < GET_MAX, "a get has waited for 200 ms")
     }
 

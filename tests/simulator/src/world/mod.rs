@@ -155,6 +155,8 @@ pub(crate) enum Occurrence {
     Redis(RedisOccurrence),
     /// A step of the program with this index.
     Load(usize, LoadStep),
+    /// A worker of this node begins a piece of background work, which goes on until this time.
+    Background(Seat, Instant),
     /// An event for the watcher with this index.
     Watch(usize, WatchOccurrence),
     /// The turn of a register client.
@@ -301,6 +303,7 @@ impl World {
             Occurrence::ToClient { client, target, connection, bytes } if FIRST_PROGRAM <= client => {
                 self.arrive_at_program(client - FIRST_PROGRAM, target.0, connection, bytes);
             }
+            Occurrence::Background(seat, until) => self.work_in_background(seat, until),
             Occurrence::Load(program, step) => self.take_load_step(program, step),
             Occurrence::ToClient { client, target, connection, bytes } => {
                 self.arrive_at_client(client, target, connection, bytes);

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::io;
 
 use rondo_driver::ReadId;
-use rondo_storage::{Compacted, PageRead};
+use rondo_storage::{Compacted, DeviceOperation, PageRead};
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
 use crate::checkers::runs::check_cache;
@@ -25,7 +25,7 @@ impl World {
         let (quickest, slowest) = self.profile.disk.latency;
         let is_late = self.profile.is_cold && self.faults_on && self.random.happens(LATE);
         let time = self.random.time(quickest, if is_late { LATE_MAX.max(slowest) } else { slowest });
-        let time = self.device_time(of).unwrap_or(time);
+        let time = self.device_time(of, DeviceOperation::ColdRead).unwrap_or(time);
         self.schedule.after(time, Occurrence::Shard(of, ShardEvent::Read(id, pages)));
     }
 

@@ -8,10 +8,10 @@ use rondo_protocol::Event;
 use rondo_protocol::causality::ActorId;
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
+use rondo_storage::DeviceOperation;
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
 use crate::checkers::limits;
-use crate::costs::OPERATION_TIME;
 use crate::fault::{FaultKind, Seat};
 use crate::history::Key;
 use crate::node::NodeState;
@@ -248,14 +248,22 @@ impl World {
     pub(super) fn plan_disk(&mut self, of: ShardLife) {
         let disk = &self.nodes[of.seat.0].disks[usize::from(of.shard.0)];
         for (operation, time) in disk.take_begun() {
-            let time = self.device_time(of).unwrap_or(time);
+            let time = self.device_time(of, DeviceOperation::LogSync).unwrap_or(time);
             self.schedule.after(time, Occurrence::Shard(of, ShardEvent::Disk(operation)));
         }
     }
 
     /// Queues a read or a log operation at the node's device, and returns its duration. `None` without costs.
-    pub(super) fn device_time(&mut self, of: ShardLife) -> Option<Duration> {
-        Some(self.hardware.get_mut(of.seat.0)?.device_time(OPERATION_TIME, self.schedule.now(), &mut self.random))
+    pub(super) fn device_time(&mut self, of: ShardLife, operation: DeviceOperation) -> Option<Duration> {
+        Some(self.hardware.get_mut(of.seat.0)?.operation_time(operation, self.schedule.now(), &mut self.random))
+    }
+
+    /// Does one piece of a node's background work, and schedules the next one unless the work ends by then.
+    pub(super) fn work_in_background(&mut self, seat: Seat, until: Instant) {
+        let next = self.now() + self.hardware[seat.0].piece_time(self.schedule.now(), &mut self.random);
+        if next < until {
+            self.schedule.at(next, Occurrence::Background(seat, until));
+        }
     }
 
     fn plan_tick(&mut self, of: ShardLife) {
