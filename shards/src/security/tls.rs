@@ -91,16 +91,8 @@ impl NodeTls {
 /// them to restart the handshake. It also costs the node 0.3 ms more.
 ///
 /// AES-128 is preferred, because its handshake uses SHA-256, for which CPUs have dedicated instructions.
-///
-/// TLS records are encrypted by AWS-LC or by the `ring` crate, whichever is faster on this CPU. To process several
-/// blocks in parallel, AWS-LC needs AVX-512, while `ring` needs only AVX2. AWS-LC always performs the rest of the
-/// handshake.
 pub(crate) fn cryptography() -> CryptoProvider {
     let mut library = library::default_provider();
-    #[cfg(target_arch = "x86_64")]
-    if is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f") {
-        library.cipher_suites = rustls::crypto::ring::ALL_CIPHER_SUITES.to_vec();
-    }
     library.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     library.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
     library
