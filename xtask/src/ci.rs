@@ -2,23 +2,26 @@
 //!
 //! A step that fails does not hide the later ones: all run, and the exit status says whether any failed.
 
+mod background;
 mod base_tools;
 mod count;
 mod planted_features;
 mod python_module;
+mod seed;
 mod steps;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::proc::{cargo, release};
+use crate::proc::{cargo, command_line, release};
+use background::Background;
 use count::Count;
-use steps::{Action, STEPS, Step};
+use steps::{Action, Lane, STEPS, Step};
 
 /// Options of `cargo xtask ci`.
 #[derive(Args)]
@@ -32,9 +35,28 @@ pub struct CiOptions {
     /// The number of seeds that the simulator runs.
     #[arg(long, default_value_t = 500)]
     seeds: u64,
-    /// First seed.
-    #[arg(long, default_value_t = 1)]
-    from: u64,
+    /// The first seed of the simulator, and the seed of the fault lab [default: derived from the commit].
+    #[arg(long)]
+    from: Option<u64>,
+    /// Run one step at a time. By default, builds and simulations run at low priority beside the tests.
+    #[arg(long)]
+    serial: bool,
+    /// Fail a step in which a test is skipped, unless it lacks something that cannot be installed.
+    #[arg(long)]
+    deny_skips: bool,
+}
+
+/// The seeds of one run.
+#[derive(Clone, Copy)]
+struct Seeds {
+    first: u64,
+    count: u64,
+}
+
+/// The result of a step, and how long it ran.
+struct Outcome {
+    result: Result<(), String>,
+    duration: Duration,
 }
 
 fn step_names() -> PossibleValuesParser {
@@ -43,75 +65,103 @@ fn step_names() -> PossibleValuesParser {
 
 /// Runs the chosen steps. `Err` names the ones that failed.
 pub fn run(options: &CiOptions) -> Result<(), String> {
-    let (began, mut count) = (Instant::now(), Count::default());
-    let (mut failures, mut summary) = (Vec::new(), Vec::new());
-    for step in chosen(&options.only, &options.skip) {
+    let (began, steps) = (Instant::now(), chosen(&options.only, &options.skip));
+    let seeds = Seeds { first: options.from.unwrap_or_else(seed::of_commit), count: options.seeds };
+    let repeat = format!("to repeat the seeds of this run: --from {} --seeds {}", seeds.first, seeds.count);
+    println!("{repeat}");
+    let overlaps = !options.serial && steps.iter().any(|step| step.lane == Lane::Waiting);
+    let runs_ahead = |step: &Step| overlaps && step.lane == Lane::Background;
+    let background =
+        Background::start(steps.iter().filter(|step| runs_ahead(step)).map(|step| command(step, seeds)).collect());
+    let (mut count, mut failures, mut summary) = (Count::default(), Vec::new(), Vec::new());
+    for step in steps {
         println!("\n=== {}", step.name);
-        let (start, failed_before, others_before) = (Instant::now(), count.failed, count.passed + count.skipped);
-        let outcome = perform(step, options, &mut count);
-        // A step without a test harness counts as one test, as does a step that fails before its harness reports.
-        if let Err(why) = &outcome {
+        let (turn, mut own) = (Instant::now(), Count::default());
+        let mut on_line = |line: &str| {
+            own.add_line(line);
+            println!("{line}");
+        };
+        let Outcome { result, duration } = if runs_ahead(step) {
+            background.wait_for_next(&mut on_line)
+        } else {
+            let result = command(step, seeds).and_then(|mut command| execute(&mut command, &mut on_line));
+            Outcome { result, duration: turn.elapsed() }
+        };
+        let result = result.and_then(|()| if options.deny_skips { own.deny_skips() } else { Ok(()) });
+        if let Err(why) = &result {
             println!("{why}");
-            count.failed = count.failed.max(failed_before + 1);
             failures.push(step.name);
-        } else if count.passed + count.skipped == others_before {
-            count.passed += 1;
         }
-        let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
-        let line = format!("{:<16}{:>5} s  {verdict}", step.name, start.elapsed().as_secs());
+        count.add_step(own, result.is_ok());
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        let ahead = if runs_ahead(step) { format!(" ({} s in the background)", duration.as_secs()) } else { "".into() };
+        let line = format!("{:<16}{:>5} s  {verdict}{ahead}", step.name, turn.elapsed().as_secs());
         println!("=== {line}");
         summary.push(line);
     }
     // Repeated at the end, so that the last lines of a long log show the reason.
-    println!("\n{}\n{:<16}{:>5} s", summary.join("\n"), "total", began.elapsed().as_secs());
+    println!("\n{}\n{:<16}{:>5} s\n{repeat}", summary.join("\n"), "total", began.elapsed().as_secs());
+    count.skips.iter().for_each(|skip| println!("SKIPPED {skip}"));
     count.failed_tests.iter().for_each(|test| println!("FAILED: {test}"));
-    println!("\n{} passed, {} failed, {} skipped", count.passed, count.failed, count.skipped);
+    println!("\n{} passed, {} failed, {} skipped", count.passed, count.failed, count.skips.len());
     if failures.is_empty() { Ok(()) } else { Err(format!("failed: {}", failures.join(", "))) }
+}
+
+/// Runs the function of the step `name` in this process.
+pub fn call(name: &str) -> Result<(), String> {
+    match STEPS.iter().find(|step| step.name == name).map(|step| &step.action) {
+        Some(Action::Call(function)) => function(),
+        Some(Action::Cargo(_) | Action::CargoWithoutTools(_) | Action::Release(..)) | None => {
+            Err(format!("{name} is not a function of xtask: use `cargo xtask ci --only STEP`"))
+        }
+    }
 }
 
 fn chosen(only: &[String], skip: &[String]) -> Vec<&'static Step> {
     let is_in = |names: &[String], step: &Step| names.iter().any(|name| name == step.name);
     let is_named = |step: &Step| (only.is_empty() || is_in(only, step)) && !is_in(skip, step);
-    let is_needed = |step: &Step| STEPS.iter().any(|other| is_named(other) && other.needs().contains(&step.name));
+    let is_needed = |step: &Step| STEPS.iter().any(|other| is_named(other) && other.needs.contains(&step.name));
     STEPS.iter().filter(|step| is_named(step) || is_needed(step) && !is_in(skip, step)).collect()
 }
 
-fn perform(step: &Step, options: &CiOptions, count: &mut Count) -> Result<(), String> {
-    match step.action {
+/// The process of a step. A function of xtask gets one too, so that its output is counted and its priority can be set.
+fn command(step: &Step, seeds: Seeds) -> Result<Command, String> {
+    let with = |mut command: Command, arguments: &str| {
+        command.args(arguments.split_whitespace());
+        command
+    };
+    Ok(match step.action {
         Action::Cargo(arguments)
             if arguments.contains("rocksdb") && !Path::new("/usr/include/rocksdb/c.h").exists() =>
         {
-            println!("SKIPPED {}: librocksdb-dev is not installed", step.name);
-            count.skipped += 1;
-            Ok(())
+            with(Command::new("echo"), &format!("SKIPPED {}: librocksdb-dev is not installed", step.name))
         }
-        Action::Cargo(arguments) => execute(cargo().args(arguments.split_whitespace()), count),
+        Action::Cargo(arguments) => with(cargo(), arguments),
         Action::CargoWithoutTools(arguments) => {
             let runner = base_tools::runner().map_err(|error| format!("cannot link the base tools: {error}"))?;
-            execute(cargo().args(["--config", &runner]).args(arguments.split_whitespace()), count)
+            let mut cargo = cargo();
+            cargo.args(["--config", &runner]);
+            with(cargo, arguments)
         }
-        Action::Release(command) => {
-            let command =
-                command.replace("SEEDS", &options.seeds.to_string()).replace("FROM", &options.from.to_string());
-            let mut words = command.split_whitespace();
-            execute(Command::new(release(words.next().unwrap_or_default())).args(words), count)
+        Action::Release(program, arguments) => with(
+            Command::new(release(program)),
+            &arguments.replace("SEEDS", &seeds.count.to_string()).replace("FROM", &seeds.first.to_string()),
+        ),
+        // This path stays valid when a build replaces the program's file.
+        Action::Call(_) => {
+            with(Command::new(format!("/proc/{}/exe", std::process::id())), &format!("call {}", step.name))
         }
-        Action::Call(check) => check(),
-    }
+    })
 }
 
-/// Runs a program, shows its output and counts the tests in it.
-fn execute(command: &mut Command, count: &mut Count) -> Result<(), String> {
-    let words = [command.get_program()].into_iter().chain(command.get_args());
-    let shown = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+/// Runs a program, and passes on each line of its output as it appears.
+fn execute(command: &mut Command, on_line: &mut impl FnMut(&str)) -> Result<(), String> {
+    let shown = command_line(command);
     println!("{shown}");
     let failed = |error| format!("{shown}: {error}");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(failed)?;
     for line in BufReader::new(child.stdout.take().expect("stdout is piped")).split(b'\n') {
-        let line = line.map_err(failed)?;
-        let line = String::from_utf8_lossy(&line);
-        count.add_line(&line);
-        println!("{line}");
+        on_line(&String::from_utf8_lossy(&line.map_err(failed)?));
     }
     let status = child.wait().map_err(failed)?;
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
@@ -129,8 +179,19 @@ mod tests {
     #[test]
     fn chosen_steps_run_in_order_behind_their_builds() {
         assert_eq!(names(&["clippy", "format"], &[]), ["format", "clippy"]);
-        assert_eq!(names(&["power-cuts"], &[]), ["build", "release", "power-cuts"]);
-        assert_eq!(names(&["seeds"], &["release"]), ["seeds"]);
+        assert_eq!(names(&["power-cuts"], &[]), ["build", "checked", "power-cuts"]);
+        assert_eq!(names(&["seeds"], &["checked"]), ["seeds"]);
         assert_eq!(names(&[], &["doc"]).len(), STEPS.len() - 1);
+    }
+
+    #[test]
+    fn a_step_needs_only_earlier_ones_and_in_the_background_only_those_of_the_background() {
+        for (index, step) in STEPS.iter().enumerate() {
+            for name in step.needs {
+                let needed = STEPS[..index].iter().find(|earlier| earlier.name == *name);
+                let needed = needed.unwrap_or_else(|| panic!("{name} does not come before {}", step.name));
+                assert!(step.lane != Lane::Background || needed.lane == Lane::Background, "{}", step.name);
+            }
+        }
     }
 }

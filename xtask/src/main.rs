@@ -45,6 +45,9 @@ enum Chore {
     Dashboards,
     /// Write the Rust code for the messages and services of `docs/spec/rondo.proto`.
     Grpc,
+    /// A step of `ci` that is a function of this program.
+    #[command(hide = true)]
+    Call { step: String },
     /// The echo server that the benchmark starts as its baseline.
     #[command(hide = true)]
     EchoServer {
@@ -60,6 +63,7 @@ enum Chore {
 fn main() -> ExitCode {
     let outcome = match Cli::parse().chore {
         Chore::Ci(options) => ci::run(&options),
+        Chore::Call { step } => ci::call(&step),
         Chore::Dist(options) => dist::run(&options),
         Chore::Bench(options) => bench::run(&options),
         Chore::BenchStorage(options) => bench::storage::run(&options),

@@ -14,6 +14,12 @@ pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
     Err(format!("{name} failed: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
+/// The program and the arguments of a command, for messages.
+pub fn command_line(command: &Command) -> String {
+    let words = [command.get_program()].into_iter().chain(command.get_args());
+    words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
+}
+
 /// The cargo that runs this program.
 pub fn cargo() -> Command {
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))

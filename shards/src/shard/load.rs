@@ -51,7 +51,9 @@ mod tests {
         assert_eq!(runnable("700 300 12\n"), Some(Duration::from_nanos(1000)));
         assert_eq!(runnable("none"), None);
         let mut load = Load::new();
-        let Some(_) = load.look(Instant(0)) else { return println!("SKIPPED load of a thread: no schedstat here") };
+        let Some(_) = load.look(Instant(0)) else {
+            return rondo_test_common::skip("load of a thread: no schedstat here");
+        };
         let (before, began) = (load.runnable, std::time::Instant::now());
         while load.runnable == before {
             assert!(began.elapsed() < Duration::from_secs(10), "the kernel does not count");

@@ -6,9 +6,10 @@ use std::{env, fs, io};
 use crate::proc::target;
 
 /// The programs that the first tier may start. Every Linux distribution has them.
-const PROGRAMS: [&str; 28] = [
+const PROGRAMS: &[&str] = &[
     "bash", "cat", "chown", "cp", "cut", "date", "dd", "env", "find", "grep", "head", "kill", "ls", "mkdir", "mount",
-    "mv", "nohup", "prlimit", "rm", "setsid", "sh", "sleep", "tail", "timeout", "touch", "tr", "true", "umount",
+    "mv", "nice", "nohup", "prlimit", "rm", "setsid", "sh", "sleep", "tail", "timeout", "touch", "tr", "true",
+    "umount",
 ];
 
 /// A cargo setting that runs tests with only [`PROGRAMS`] in their `PATH`. The compiler keeps the full `PATH`.

@@ -1,11 +1,16 @@
 //! Counts tests from the output of the test harness, so that only tests that ran are counted.
 
+/// Parts of the reasons for a skip that no installation can remove: an interface that newer kernels lack, another kind
+/// of processor, and the files of released versions, which are not in the repository.
+const UNAVOIDABLE: [&str; 3] = ["cgroup v1", "x86-64", "has no program of"];
+
 /// The totals of the test harness's summary lines.
 #[derive(Default)]
 pub struct Count {
     pub passed: u64,
     pub failed: u64,
-    pub skipped: u64,
+    /// The reasons of the tests that were skipped.
+    pub skips: Vec<String>,
     /// The harness's lines about tests that failed, and where they panicked.
     pub failed_tests: Vec<String>,
 }
@@ -14,8 +19,9 @@ impl Count {
     /// Counts one line of output: a summary (`test result: ok. 12 passed; 0 failed; 1 ignored; …`), or `SKIPPED` from a
     /// test that cannot run on this machine. Ignored tests belong to the other tier and are not counted.
     pub fn add_line(&mut self, line: &str) {
-        if line.starts_with("SKIPPED") {
-            self.skipped += 1;
+        // The harness may have begun the line for another test.
+        if let Some((_, reason)) = line.split_once("SKIPPED ") {
+            self.skips.push(reason.to_owned());
         }
         if line.starts_with("test ") && line.ends_with("... FAILED") || line.starts_with("thread '") {
             self.failed_tests.push(line.to_owned());
@@ -30,6 +36,25 @@ impl Count {
                 _ => {}
             }
         }
+    }
+
+    /// Fails if a test was skipped for lack of something that can be installed or granted.
+    pub fn deny_skips(&self) -> Result<(), String> {
+        let is_avoidable = |reason: &&str| !UNAVOIDABLE.iter().any(|part| reason.contains(part));
+        let avoidable: Vec<_> = self.skips.iter().map(String::as_str).filter(is_avoidable).collect();
+        if avoidable.is_empty() {
+            return Ok(());
+        }
+        Err(format!("tests were skipped; .ci/run must install what they need: {}", avoidable.join("; ")))
+    }
+
+    /// Adds the count of one step. A step without a test harness counts as one test, as does a step that fails without
+    /// a failed test.
+    pub fn add_step(&mut self, step: Count, is_ok: bool) {
+        self.passed += step.passed.max(u64::from(is_ok && step.skips.is_empty()));
+        self.failed += step.failed.max(u64::from(!is_ok));
+        self.skips.extend(step.skips);
+        self.failed_tests.extend(step.failed_tests);
     }
 }
 
@@ -48,7 +73,35 @@ mod tests {
         count.add_line("test something ... ok");
         count.add_line("SKIPPED network namespaces: not root");
         count.add_line("test something_else ... FAILED");
-        assert_eq!((count.passed, count.failed, count.skipped), (14, 1, 1));
+        assert_eq!((count.passed, count.failed, count.skips.len()), (14, 1, 1));
         assert_eq!(count.failed_tests, ["test something_else ... FAILED"]);
+    }
+
+    fn count_of(lines: &[&str]) -> Count {
+        let mut count = Count::default();
+        lines.iter().for_each(|line| count.add_line(line));
+        count
+    }
+
+    #[test]
+    fn a_skip_for_lack_of_a_program_is_denied_also_in_the_middle_of_a_line() {
+        let count = count_of(&["test other ... SKIPPED seaweedfs is not installed", "ok"]);
+        assert!(count.deny_skips().expect_err("it can be installed").ends_with(": seaweedfs is not installed"));
+    }
+
+    #[test]
+    fn a_skip_that_no_installation_removes_is_counted_and_allowed() {
+        let count =
+            count_of(&["SKIPPED released/6621e0e has no program of 6621e0e", "SKIPPED no freezer of cgroup v1"]);
+        assert_eq!((count.deny_skips(), count.skips.len()), (Ok(()), 2));
+    }
+
+    #[test]
+    fn a_step_without_a_harness_counts_as_one_test() {
+        let mut count = Count::default();
+        count.add_step(count_of(&[]), true);
+        count.add_step(count_of(&["SKIPPED power cuts: not root"]), true);
+        count.add_step(count_of(&["test result: ok. 5 passed; 0 failed"]), false);
+        assert_eq!((count.passed, count.failed, count.skips.len()), (6, 1, 1));
     }
 }

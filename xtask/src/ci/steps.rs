@@ -2,11 +2,27 @@
 
 use super::{planted_features, python_module};
 use crate::{dist, instructions, style};
+use Action::{Call, Cargo, CargoWithoutTools, Release};
+use Lane::{Background, Foreground, Waiting};
 
-/// One check.
+/// One check, or a build for later checks.
 pub struct Step {
     pub name: &'static str,
+    pub lane: Lane,
     pub action: Action,
+    /// The steps that build the programs of this one.
+    pub needs: &'static [&'static str],
+}
+
+/// When a step runs. No step of the foreground starts before all earlier steps have ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// In its turn, at normal priority.
+    Foreground,
+    /// Likewise, but it mostly waits, and so leaves CPU time to the background.
+    Waiting,
+    /// Ahead of its turn and at low priority, if the run has a waiting step. Its result must not depend on time.
+    Background,
 }
 
 pub enum Action {
@@ -14,66 +30,76 @@ pub enum Action {
     Cargo(&'static str),
     /// Cargo, for tests that may use only the programs of [`super::base_tools`].
     CargoWithoutTools(&'static str),
-    /// A program that the step `release` builds, and its arguments.
-    Release(&'static str),
+    /// A program that the step `checked` builds, and its arguments.
+    Release(&'static str, &'static str),
     Call(fn() -> Result<(), String>),
 }
 
+const fn step(name: &'static str, lane: Lane, action: Action) -> Step {
+    Step { name, lane, action, needs: &[] }
+}
+
 impl Step {
-    /// The steps that build the programs of this one.
-    pub fn needs(&self) -> &'static [&'static str] {
-        match self.action {
-            Action::Release(command) if command.contains("target/debug") => &["build", "release"],
-            Action::Release(_) => &["release"],
-            Action::Cargo(_) | Action::CargoWithoutTools(_) | Action::Call(_) => &[],
-        }
+    const fn after(self, needs: &'static [&'static str]) -> Step {
+        Step { needs, ..self }
     }
 }
 
-const fn step(name: &'static str, action: Action) -> Step {
-    Step { name, action }
+/// The tests of the catalogue, which run on each engine of the build. They are too short to repay an optimised build.
+macro_rules! rocksdb_tests {
+    ($arguments:literal) => {
+        Cargo(concat!(
+            "test --lib --features rocksdb -p rondo-storage --config=profile.dev.package.rondo-storage.opt-level=0 \
+             --config=profile.dev.package.rondo-protocol.opt-level=0 ",
+            $arguments
+        ))
+    };
 }
 
-/// All steps. The commands with `--workspace` use the same features, so they share their build artefacts.
+/// All steps. They compile the dependencies three times: for the tests, for a release, and without code for the lints.
 pub const STEPS: &[Step] = &[
-    step("format", Action::Cargo("fmt --all --check")),
-    step("style", Action::Call(style::check)),
-    step("features", Action::Call(planted_features::check)),
-    step("build", Action::Cargo("test --workspace --no-run -q")),
+    step("format", Foreground, Cargo("fmt --all --check")),
+    step("style", Foreground, Call(style::check)),
+    step("features", Foreground, Call(planted_features::check)),
+    step("build", Foreground, Cargo("test --workspace --no-run -q")),
     // The README's command.
-    step("tests", Action::CargoWithoutTools("test --workspace --no-fail-fast")),
-    // The second tier installs these artifacts.
-    step("dist", Action::Call(dist::for_tests)),
+    step("tests", Waiting, CargoWithoutTools("test --workspace --no-fail-fast")),
     // `golden_directories` is skipped because it is not a test: it writes golden files.
     step(
         "second-tier",
-        Action::Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories::"),
+        Waiting,
+        Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories:: --skip artifacts::"),
     ),
-    // The tests of the catalogue run on each engine of the build. They are too short to repay an optimised build.
+    // Without dev-dependencies, which may enable features that the programs fail to declare.
+    step("release", Background, Cargo("build --release -q")),
+    step("dist", Background, Call(dist::for_tests)),
+    step("checked", Background, Cargo("build-checked -q -p rondo-simulator -p rondo-faults")),
+    step("artifacts", Foreground, Cargo("test --workspace --no-fail-fast --tests -- --ignored artifacts::"))
+        .after(&["dist"]),
+    step("instructions", Foreground, Call(instructions::check)),
+    step("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))
+        .after(&["checked"]),
     step(
-        "rocksdb",
-        Action::Cargo(
-            "test -p rondo-storage --features rocksdb --lib --config=profile.dev.package.rondo-storage.opt-level=0 \
-             --config=profile.dev.package.rondo-protocol.opt-level=0 catalogue::",
-        ),
-    ),
-    step("clippy", Action::Cargo("clippy --workspace --all-targets -q -- -D warnings")),
-    step("python-clippy", Action::Call(python_module::check)),
-    step("doc", Action::Cargo("doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]")),
-    // Checks without dev-dependencies, which may enable features that the programs fail to declare.
-    step("programs", Action::Cargo("check -q -p rondo -p rondo-loadgen")),
+        "power-cuts",
+        Foreground,
+        Release("rondo-faults", "power-cuts --cuts 5 --engine both --seed FROM --rondo target/debug/rondo"),
+    )
+    .after(&["build", "checked"]),
+    step("faults-planted", Foreground, Release("rondo-faults", "planted")).after(&["checked"]),
+    step("seeds", Background, Release("rondo-simulator", "run --seeds SEEDS --from FROM")).after(&["checked"]),
+    step("planted", Background, Release("rondo-simulator", "planted")).after(&["checked"]),
+    // These builds come last, because they lock the directory for which the tests above would have to wait.
+    step("clippy", Background, Cargo("clippy --workspace --all-targets -q -- -D warnings")),
+    step("python-clippy", Background, Call(python_module::check)),
+    step("doc", Background, Cargo("doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]")),
     // The crates are not built again: `package` would compile each one anew.
     step(
         "package",
-        Action::Cargo(
+        Background,
+        Cargo(
             "package -q --allow-dirty --no-verify -p rondo-checksum -p rondo-prefetch -p rondo-protocol -p rondo-client",
         ),
     ),
-    step("release", Action::Cargo("build-checked -q -p rondo-simulator -p rondo-faults")),
-    step("instructions", Action::Call(instructions::check)),
-    step("seeds", Action::Release("rondo-simulator run --seeds SEEDS --from FROM")),
-    step("planted", Action::Release("rondo-simulator planted")),
-    step("damage", Action::Release("rondo-faults damage --faults 500 --engine both")),
-    step("power-cuts", Action::Release("rondo-faults power-cuts --cuts 5 --engine both --rondo target/debug/rondo")),
-    step("faults-planted", Action::Release("rondo-faults planted")),
+    step("rocksdb-build", Background, rocksdb_tests!("--no-run -q")),
+    step("rocksdb", Foreground, rocksdb_tests!("catalogue::")),
 ];

@@ -25,7 +25,7 @@ fn with_each_backend<F: Future<Output = ()> + 'static>(test: fn(DeviceReader<usi
 
 fn with_ring<F: Future<Output = ()> + 'static>(test: fn(DeviceReader<usize>) -> F) {
     if !is_io_uring_available() {
-        return eprintln!("SKIPPED: reads through io_uring, which is not available");
+        return rondo_test_common::skip("reads through io_uring, which is not available");
     }
     run(move || {
         let reader = DeviceReader::new("read-test").expect("io_uring is available");
