@@ -91,7 +91,9 @@ pub fn run(options: &InstructionsOptions) -> Result<(), String> {
 /// Builds the measured program, with the same optimisation on every machine.
 fn build() -> Result<(), String> {
     let mut cargo = cargo();
-    cargo.args(["build", "--release", "--quiet", "--package", "rondo-instructions"]);
+    cargo.args(["build", "--release", "--quiet", "--package=rondo-instructions", "--bin=rondo-instructions"]);
+    // With the features that these packages choose, the measured crates are those that the node is linked from.
+    cargo.args(["--package=rondo", "--package=rondo-loadgen"]);
     // Incremental builds inline less, which changes the counts by a fifth.
     output(cargo.env("CARGO_INCREMENTAL", "0")).map(|_| ())
 }

@@ -73,7 +73,7 @@ pub const STEPS: &[Step] = &[
     // Without dev-dependencies, which may enable features that the programs fail to declare.
     step("release", Background, Cargo("build --release -q")),
     step("dist", Background, Call(dist::for_tests)),
-    step("checked", Background, Cargo("build-checked -q -p rondo-simulator -p rondo-faults")),
+    step("checked", Background, Cargo("build-checked -q")),
     step("artifacts", Foreground, Cargo("test --workspace --no-fail-fast --tests -- --ignored artifacts::"))
         .after(&["dist"]),
     step("instructions", Foreground, Call(instructions::check)),
