@@ -5,6 +5,7 @@
 mod background;
 mod base_tools;
 mod count;
+mod first_command;
 mod planted_features;
 mod python_module;
 mod seed;

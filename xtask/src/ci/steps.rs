@@ -1,6 +1,6 @@
 //! The steps of `cargo xtask ci`, in their order.
 
-use super::{planted_features, python_module};
+use super::{first_command, planted_features, python_module};
 use crate::{dist, instructions, style};
 use Action::{Call, Cargo, CargoWithoutTools, Release};
 use Lane::{Background, Foreground, Waiting};
@@ -76,6 +76,7 @@ pub const STEPS: &[Step] = &[
     step("checked", Background, Cargo("build-checked -q")),
     step("artifacts", Foreground, Cargo("test --workspace --no-fail-fast --tests -- --ignored artifacts::"))
         .after(&["dist"]),
+    step("readme", Foreground, Call(first_command::check)).after(&["release"]),
     step("instructions", Foreground, Call(instructions::check)),
     step("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))
         .after(&["checked"]),
