@@ -32,7 +32,7 @@ enum Optimisation {
     Guided,
     /// One build with the profile `dist`.
     Plain,
-    /// One build with little optimisation, to test the packaging.
+    /// The libraries of `cargo build --release` in unoptimised programs, to test the packaging.
     Quick,
 }
 

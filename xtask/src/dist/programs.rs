@@ -17,8 +17,8 @@ use crate::proc::{cargo, dist, output, target};
 /// benchmarks find them.
 pub(super) fn build(optimisation: Optimisation) -> Result<PathBuf, String> {
     match optimisation {
-        Optimisation::Quick => compile("release", Some("-Copt-level=1")),
-        Optimisation::Plain => compile("dist", None),
+        Optimisation::Quick => link_release_libraries(),
+        Optimisation::Plain => compile(None),
         Optimisation::Guided => build_guided(),
     }
 }
@@ -28,12 +28,12 @@ fn build_guided() -> Result<PathBuf, String> {
     let directory = std::path::absolute(target().join("profile")).map_err(|error| error.to_string())?;
     let profile = directory.join("rondo.profdata");
     eprintln!("building programs that count what they run …");
-    compile("dist", Some(&format!("-Cprofile-generate={}", directory.display())))?;
+    compile(Some(&format!("-Cprofile-generate={}", directory.display())))?;
     replace_directory(&directory)?;
     bench::exercise::run()?;
     let counts = files_in(&directory)?;
     output(Command::new(llvm_profdata).args(["merge", "-o"]).arg(&profile).args(counts))?;
-    compile("dist", Some(&format!("-Cprofile-use={}", profile.display())))
+    compile(Some(&format!("-Cprofile-use={}", profile.display())))
 }
 
 /// Finds `llvm-profdata`, which merges the profile data. It must match the compiler's LLVM version. For toolchains that
@@ -60,21 +60,35 @@ fn files_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
     entries.map(|entry| entry.map(|entry| entry.path()).map_err(|error| error.to_string())).collect()
 }
 
-/// Builds the programs with the user's `RUSTFLAGS` and `flag`.
-fn compile(profile: &str, flag: Option<&str>) -> Result<PathBuf, String> {
-    eprintln!("building the programs …");
+/// Builds the programs with the profile `dist`, the user's `RUSTFLAGS` and `flag`.
+fn compile(flag: Option<&str>) -> Result<PathBuf, String> {
     let given = env::var("RUSTFLAGS").unwrap_or_default();
-    let flags: Vec<&str> = given.split_whitespace().chain(["-Ctarget-feature=+crt-static"]).chain(flag).collect();
-    // With an explicit target the flags do not apply to procedural macros, which cannot be static.
+    let flags: Vec<&str> = given.split_whitespace().chain(flag).collect();
+    // With an explicit target the flags do not apply to build scripts and procedural macros.
     let triple = format!("{}-unknown-linux-gnu", env::consts::ARCH);
-    let mut build = cargo();
-    build.args(["build", "--quiet", "--locked", "--profile", profile, "--target", &triple]);
+    let mut build = static_build();
     // This variable separates flags with 0x1f, so paths may contain spaces.
-    build.args(PROGRAMS.map(|name| format!("--package={name}"))).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
-    output(&mut build)?;
-    let built = target().join(triple).join(profile);
-    if profile == "dist" {
-        PROGRAMS.iter().try_for_each(|name| copy(built.join(name), dist(name), 0o755))?;
-    }
+    output(build.args(["--profile=dist", "--target", &triple]).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}")))?;
+    let built = target().join(triple).join("dist");
+    PROGRAMS.iter().try_for_each(|name| copy(built.join(name), dist(name), 0o755))?;
     Ok(built)
+}
+
+/// Compiles only the crates of the programs themselves, and takes all libraries from `cargo build --release`.
+///
+/// Cargo does not know that the programs are linked differently. Their own level of optimisation gives them their own
+/// entries in its cache, and their own target directory leaves `target/release/rondo` as it is.
+fn link_release_libraries() -> Result<PathBuf, String> {
+    let (mut build, directory) = (static_build(), target().join("static"));
+    build.args(PROGRAMS.map(|name| format!("--config=profile.release.package.{name}.opt-level=0")));
+    output(build.args(["--release", "--target-dir"]).arg(&directory).env("CARGO_BUILD_BUILD_DIR", target()))?;
+    Ok(directory.join("release"))
+}
+
+fn static_build() -> Command {
+    eprintln!("building the programs …");
+    let mut build = cargo();
+    build.args(["build", "--quiet", "--locked"]).args(PROGRAMS.map(|name| format!("--package={name}")));
+    build.env("RUSTC_WRAPPER", concat!(env!("CARGO_MANIFEST_DIR"), "/link-statically"));
+    build
 }
