@@ -5,8 +5,8 @@ use crate::proc::{cargo, output, target};
 pub fn check() -> Result<(), String> {
     let manifest = "--manifest-path=client/python/Cargo.toml";
     output(cargo().args(["fmt", "--check", manifest]))?;
-    // The profile and the directory of the wheel, whose build scripts have run.
+    // The directory of the workspace and of the wheel, where most dependencies are compiled already.
     let mut clippy = cargo();
     clippy.args(["clippy", "--quiet", "--locked", manifest, "--", "-Dwarnings"]);
-    output(clippy.env("CARGO_TARGET_DIR", target().join("python"))).map(drop)
+    output(clippy.env("CARGO_TARGET_DIR", target())).map(drop)
 }

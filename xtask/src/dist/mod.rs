@@ -57,6 +57,8 @@ impl Artifact {
 
 /// The directories of one run.
 struct Places {
+    /// Cargo's target directory, as an absolute path.
+    target: PathBuf,
     /// The programs, without debug information.
     programs: PathBuf,
     scratch: PathBuf,
@@ -75,8 +77,8 @@ pub fn run(options: &DistOptions) -> Result<(), String> {
     }
     let root = std::path::absolute(target()).map_err(|error| error.to_string())?;
     let scratch = replace_directory(&root.join("packaging"))?;
-    let places =
-        Places { programs: scratch.join("programs"), scratch, artifacts: replace_directory(&root.join("artifacts"))? };
+    let artifacts = replace_directory(&root.join("artifacts"))?;
+    let places = Places { target: root, programs: scratch.join("programs"), scratch, artifacts };
     if wanted.iter().any(|artifact| *artifact != Artifact::Wheel) {
         let built = programs::build(options.optimisation)?;
         for name in PROGRAMS {

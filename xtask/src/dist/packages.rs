@@ -83,8 +83,8 @@ pub(super) fn wheel(places: &Places, optimisation: Optimisation) -> Result<(), S
     let mut maturin = Command::new("maturin");
     let profile = if optimisation == Optimisation::Quick { "--profile=dev" } else { "--profile=release" };
     maturin.args(["build", profile, "--quiet", "--manifest-path", "client/python/Cargo.toml", "--out"]);
-    let built = places.artifacts.with_file_name("python");
-    output(maturin.arg(&places.artifacts).env("CARGO_TARGET_DIR", built)).map(drop)
+    // In the workspace's directory the module shares AWS-LC and other dependencies with the node.
+    output(maturin.arg(&places.artifacts).env("CARGO_TARGET_DIR", &places.target)).map(drop)
 }
 
 /// Debian's name of this machine's architecture.
