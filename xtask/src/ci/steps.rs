@@ -46,10 +46,12 @@ impl Step {
 }
 
 /// The tests of the catalogue, which run on each engine of the build. They are too short to repay an optimised build.
+/// The other packages have no library to test: they are named for their features, so that dependencies are shared.
 macro_rules! rocksdb_tests {
     ($arguments:literal) => {
         Cargo(concat!(
-            "test --lib --features rocksdb -p rondo-storage --config=profile.dev.package.rondo-storage.opt-level=0 \
+            "test --lib --features rondo-storage/rocksdb -p rondo-storage -p rondo -p rondo-loadgen -p rondo-faults \
+             -p xtask --config=profile.dev.package.rondo-storage.opt-level=0 \
              --config=profile.dev.package.rondo-protocol.opt-level=0 ",
             $arguments
         ))
