@@ -21,6 +21,9 @@ pub struct DistOptions {
     /// How the programs are built.
     #[arg(long, default_value = "guided")]
     optimisation: Optimisation,
+    /// Package the static `rondo` and `rondo-loadgen` in this directory, instead of building them.
+    #[arg(long, value_name = "DIRECTORY")]
+    programs: Option<PathBuf>,
     /// Make only these artifacts. By default, one whose tool is missing is left out with a warning.
     #[arg(long, value_name = "ARTIFACTS", value_delimiter = ',')]
     only: Vec<Artifact>,
@@ -76,11 +79,13 @@ pub fn run(options: &DistOptions) -> Result<(), String> {
         }
     }
     let root = std::path::absolute(target()).map_err(|error| error.to_string())?;
-    let scratch = replace_directory(&root.join("packaging"))?;
+    let scratch = root.join("packaging");
+    remove_scratch(&scratch)?;
+    fs::create_dir_all(&scratch).map_err(|error| failed(&scratch, &error))?;
     let artifacts = replace_directory(&root.join("artifacts"))?;
     let places = Places { target: root, programs: scratch.join("programs"), scratch, artifacts };
     if wanted.iter().any(|artifact| *artifact != Artifact::Wheel) {
-        let built = programs::build(options.optimisation)?;
+        let built = options.programs.clone().map_or_else(|| programs::build(options.optimisation), Ok)?;
         for name in PROGRAMS {
             copy(built.join(name), places.programs.join(name), 0o755)?;
             output(Command::new("strip").arg("--strip-debug").arg(places.programs.join(name)))?;
@@ -96,12 +101,18 @@ pub fn run(options: &DistOptions) -> Result<(), String> {
         }
     }
     write_checksums(&places.artifacts)?;
-    fs::remove_dir_all(&places.scratch).map_err(|error| failed(&places.scratch, &error))
+    remove_scratch(&places.scratch)
+}
+
+/// Removes the scratch directory of this run, or of one that has failed.
+fn remove_scratch(scratch: &Path) -> Result<(), String> {
+    packages::remove_image_store(scratch)?;
+    if scratch.exists() { fs::remove_dir_all(scratch).map_err(|error| failed(scratch, &error)) } else { Ok(()) }
 }
 
 /// A quick build of all artifacts, which the second tier of tests installs.
 pub fn for_tests() -> Result<(), String> {
-    run(&DistOptions { optimisation: Optimisation::Quick, only: Vec::new() })
+    run(&DistOptions { optimisation: Optimisation::Quick, programs: None, only: Vec::new() })
 }
 
 fn write_checksums(directory: &Path) -> Result<(), String> {

@@ -7,6 +7,9 @@ use std::process::Command;
 use super::{Optimisation, PROGRAMS, Places, VERSION, copy, failed, write};
 use crate::proc::output;
 
+/// The folder of the scratch directory in which buildah keeps its state.
+const IMAGE_STORE: &str = "containers";
+
 /// `rondo-VERSION-ARCH-linux.tar.gz`, with the programs, the manual and the files for systemd and Kubernetes.
 pub(super) fn archive(places: &Places) -> Result<(), String> {
     let name = format!("rondo-{VERSION}-{ARCH}-linux");
@@ -64,11 +67,7 @@ pub(super) fn image(places: &Places) -> Result<(), String> {
     let dockerfile = read("Dockerfile")?;
     let last_stage = &dockerfile[dockerfile.rfind("\nFROM ").ok_or("the Dockerfile has no stage")?..];
     write(context.join("Dockerfile"), last_stage.replace("--from=build ", "").as_bytes(), 0o644)?;
-    let buildah = || {
-        let mut buildah = Command::new("buildah");
-        buildah.args(["--storage-driver=vfs", "--root"]).arg(places.scratch.join("containers"));
-        buildah
-    };
+    let buildah = || buildah(&places.scratch);
     let (tag, file) = (format!("rondo:{VERSION}"), places.artifacts.join(format!("rondo-{VERSION}-{ARCH}-image.tar")));
     output(
         buildah()
@@ -76,6 +75,23 @@ pub(super) fn image(places: &Places) -> Result<(), String> {
             .arg(context),
     )?;
     output(buildah().args(["push", &tag, &format!("docker-archive:{}:{tag}", file.display())])).map(drop)
+}
+
+/// A buildah that keeps all its state in the scratch directory. Its defaults may be directories that only root can use.
+fn buildah(scratch: &Path) -> Command {
+    let (mut buildah, store) = (Command::new("buildah"), scratch.join(IMAGE_STORE));
+    buildah.args(["--storage-driver=vfs", "--root"]).arg(store.join("images")).arg("--runroot").arg(store.join("run"));
+    buildah
+}
+
+/// Removes buildah's state from the scratch directory. For an ordinary user some of its files belong to subordinate
+/// user ids, and can be removed only inside buildah's user namespace.
+pub(super) fn remove_image_store(scratch: &Path) -> Result<(), String> {
+    let store = scratch.join(IMAGE_STORE);
+    if !store.exists() || std::fs::remove_dir_all(&store).is_ok() {
+        return Ok(());
+    }
+    output(buildah(scratch).args(["unshare", "rm", "-rf"]).arg(store)).map(drop)
 }
 
 /// `rondo_kv-VERSION-cp310-abi3-PLATFORM.whl`.
