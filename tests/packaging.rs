@@ -47,7 +47,8 @@ fn the_dockerfile_pleases_its_linter() {
 
 #[test]
 #[ignore = "second tier: needs a linter"]
-fn the_release_workflow_pleases_its_linter() {
+fn the_workflows_please_their_linter() {
+    check("actionlint", &[], ".github/workflows/ci.yml", ("runs-on:", "run-on:"));
     check("actionlint", &[], ".github/workflows/release.yml", ("matrix.runner", "matrix.machine"));
 }
 

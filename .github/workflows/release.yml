@@ -8,25 +8,40 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash
+
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
   build:
+    needs: test
     strategy:
       matrix:
-        # The oldest runners: the wheel needs the glibc that it was built with.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # Built on the runner itself, the wheel would need its newer glibc. buildah needs the privileges.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
     steps:
       - uses: actions/checkout@v4
       - name: Check that the tag is the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install the tools
         run: |
-          rustup toolchain install 1.95 --profile minimal --component llvm-tools
-          rustup default 1.95
-          sudo apt-get update
-          sudo apt-get install --yes buildah
-          pipx install "$(grep '^maturin==' .ci/requirements.txt)"
+          git config --global --add safe.directory "$PWD"
+          rustup component add llvm-tools
+          apt-get update
+          apt-get install --yes --no-install-recommends buildah python3-venv
+          python3 -m venv /opt/maturin
+          /opt/maturin/bin/pip install "$(grep '^maturin==' .ci/requirements.txt)"
+          echo /opt/maturin/bin >> "$GITHUB_PATH"
       - run: cargo xtask dist --only archive,deb,image,wheel
+      - name: Check that the wheel needs no glibc after 2.34
+        run: ls target/artifacts/*-manylinux_2_34_*.whl
       - name: Try the archive
         run: |
           tar -xzf target/artifacts/*-linux.tar.gz -C "$RUNNER_TEMP" --strip-components 1
