@@ -66,18 +66,17 @@ pub const STEPS: &[Step] = &[
     step("build", Foreground, Cargo("test --workspace --no-run -q")),
     // The README's command.
     step("tests", Waiting, CargoWithoutTools("test --workspace --no-fail-fast")),
+    // Without dev-dependencies, which may enable features that the programs fail to declare.
+    step("release", Background, Cargo("build --release -q")),
+    step("dist", Background, Call(dist::for_tests)),
     // `golden_directories` is skipped because it is not a test: it writes golden files.
     step(
         "second-tier",
         Waiting,
-        Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories:: --skip artifacts::"),
-    ),
-    // Without dev-dependencies, which may enable features that the programs fail to declare.
-    step("release", Background, Cargo("build --release -q")),
-    step("dist", Background, Call(dist::for_tests)),
+        Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories::"),
+    )
+    .after(&["dist"]),
     step("checked", Background, Cargo("build-checked -q")),
-    step("artifacts", Foreground, Cargo("test --workspace --no-fail-fast --tests -- --ignored artifacts::"))
-        .after(&["dist"]),
     step("readme", Foreground, Call(first_command::check)).after(&["release"]),
     step("instructions", Foreground, Call(instructions::check)),
     step("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))
