@@ -77,8 +77,8 @@ pub const FREE_WRITES_BURST: u32 = FREE_WRITES_A_SECOND / 10;
 pub const FREE_WRITE_BYTES: usize = 4096;
 /// How often held writes are examined if no event arrives.
 pub const HELD_WRITES_POLL: Duration = Duration::from_millis(5);
-/// A peer shard counts as silent if it has sent nothing for this long after a copy was sent to it. A write whose
-/// quorum needs that peer is held, which loses nothing: its copy would wait behind the unanswered one.
+/// A peer shard counts as silent if it has sent nothing for this long after a request. A write whose
+/// quorum needs that peer is held, which loses nothing: its copy would wait behind that request.
 pub const PEER_SILENT_AFTER: Duration = Duration::from_millis(100);
 /// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;

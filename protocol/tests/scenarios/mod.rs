@@ -60,9 +60,11 @@ fn play_all() -> (usize, Vec<String>) {
 
 #[test]
 #[cfg(feature = "planted")]
-fn state_that_outlives_its_link_fails_a_scenario() {
+fn planted_bugs_about_late_peers_fail_a_scenario() {
     use rondo_protocol::planted::{Planted, plant};
-    for bug in [Planted::OverdueOutlivesLink, Planted::WindowOutlivesLink] {
+    for bug in
+        [Planted::OverdueAskedFirst, Planted::OverdueOutlivesLink, Planted::WindowOutlivesLink, Planted::SilenceIgnored]
+    {
         plant(Some(bug));
         assert!(!play_all().1.is_empty(), "{bug:?} is not noticed");
     }

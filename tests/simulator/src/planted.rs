@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 93] = [
+    pub const ALL: [Bug; 91] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -115,12 +115,10 @@ impl Bug {
         Bug::Protocol(ProtocolBug::NoReset),
         Bug::Protocol(ProtocolBug::WatermarkNotDurable),
         Bug::Protocol(ProtocolBug::NoHedge),
-        Bug::Protocol(ProtocolBug::OverdueAskedFirst),
         Bug::Protocol(ProtocolBug::NewEpochFailsPut),
         Bug::Protocol(ProtocolBug::NoFlowControl),
         Bug::Protocol(ProtocolBug::NoReplicaLeftBehind),
         Bug::Protocol(ProtocolBug::LeftBehindWithoutNotice),
-        Bug::Protocol(ProtocolBug::SilenceIgnored),
         Bug::Protocol(ProtocolBug::NoShedding),
         Bug::Protocol(ProtocolBug::NoFairShare),
         Bug::Storage(StorageBug::TornTailAccepted),
@@ -437,11 +435,10 @@ impl Bug {
             return (self == Bug::Storage(StorageBug::BackgroundUnpaced)).then_some(Event::Backup);
         };
         match bug {
-            ProtocolBug::NoHedge | ProtocolBug::OverdueAskedFirst => Some(Event::SlowDisk),
+            ProtocolBug::NoHedge => Some(Event::SlowDiskPlainClient),
             ProtocolBug::NewEpochFailsPut => Some(Event::Epochs),
             ProtocolBug::NoFlowControl => Some(Event::BulkLoad),
             ProtocolBug::NoReplicaLeftBehind | ProtocolBug::LeftBehindWithoutNotice => Some(Event::SickReplica),
-            ProtocolBug::SilenceIgnored => Some(Event::CutOff),
             ProtocolBug::NoShedding => Some(Event::Overload),
             ProtocolBug::NoFairShare => Some(Event::Flood),
             _ => None,

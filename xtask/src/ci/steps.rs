@@ -89,6 +89,7 @@ pub const STEPS: &[Step] = &[
     .after(&["build", "checked"]),
     step("faults-planted", Foreground, Release("rondo-faults", "planted")).after(&["checked"]),
     step("seeds", Background, Release("rondo-simulator", "run --seeds SEEDS --from FROM")).after(&["checked"]),
+    step("objective", Background, Release("rondo-simulator", "objective --quick")).after(&["checked"]),
     step("planted", Background, Release("rondo-simulator", "planted")).after(&["checked"]),
     // These builds come last, because they lock the directory for which the tests above would have to wait.
     step("clippy", Background, Cargo("clippy --workspace --all-targets -q -- -D warnings")),

@@ -221,7 +221,7 @@ fn needs_silent(plan: &Plan, silent: ReplicaSet, cx: &mut Context<'_>) -> bool {
     false
 }
 
-/// The window of the node at index `place` of the preference list, if that node is reachable and has got a copy.
+/// The window of the node at index `place` of the preference list, if that node is reachable and has been asked.
 #[inline]
 fn window_at<'a>(plan: &Plan, place: usize, cx: &'a mut Context<'_>) -> Option<&'a mut window::Window> {
     let peer = cx.peer_at(plan, place)?;

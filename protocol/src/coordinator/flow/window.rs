@@ -30,7 +30,7 @@ pub(super) struct Window {
     closed_since: Option<Instant>,
     /// Until when the peer is left behind.
     behind_until: Instant,
-    /// When the first copy after the peer's last message of any kind was sent.
+    /// When the first request after the peer's last message of any kind was sent.
     unheard_since: Option<Instant>,
     /// True if the peer lacks a copy, and has not been notified of that.
     pub(super) is_notice_owed: bool,
@@ -44,9 +44,14 @@ struct SentCopy {
 }
 
 impl Window {
+    /// Records a request that the peer must answer.
+    #[inline]
+    pub(super) fn on_request(&mut self, now: Instant) {
+        self.unheard_since.get_or_insert(now);
+    }
+
     #[inline]
     pub(super) fn on_copy(&mut self, ticket: Ticket, bytes: usize, now: Instant) {
-        self.unheard_since.get_or_insert(now);
         if WINDOW_COPIES_MAX <= self.copies.len() {
             return self.leave_behind(now);
         }
@@ -120,7 +125,7 @@ impl Window {
         now < self.behind_until
     }
 
-    /// True if the peer has sent nothing at all for [`PEER_SILENT_AFTER`] since it was sent a copy.
+    /// True if the peer has sent nothing at all for [`PEER_SILENT_AFTER`] since it was sent a request.
     #[inline]
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         self.unheard_since.is_some_and(|since| since + PEER_SILENT_AFTER <= now)
@@ -219,10 +224,10 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_silent_only_if_it_sends_nothing_after_a_copy() {
+    fn a_peer_is_silent_only_if_it_sends_nothing_after_a_request() {
         let mut window = Window::default();
         assert!(!window.is_silent(START));
-        window.on_copy(ticket(0), 100, START);
+        window.on_request(START);
         let later = START + PEER_SILENT_AFTER;
         assert!(!window.is_silent(START + (PEER_SILENT_AFTER - MILLI)) && window.on_message(later));
         assert!(!window.is_silent(later + PEER_SILENT_AFTER), "it was heard, so only its disk can be slow");

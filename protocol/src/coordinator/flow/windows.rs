@@ -11,7 +11,7 @@ use crate::wire::reply::Refusal;
 
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
-    /// Sorted by peer. A peer has a window from its first copy until its link is down.
+    /// Sorted by peer. A peer has a window from its first request until its link is down.
     peers: Vec<(PeerShard, Window)>,
     /// When the owed notices are sent.
     notice_at: Option<Instant>,
@@ -20,19 +20,26 @@ pub(crate) struct Windows {
 }
 
 impl Windows {
-    /// Records a message to a peer, if it is a copy of a write.
+    /// Records a message to a peer, if it is a copy of a write or a read.
     #[inline]
     pub(crate) fn on_sent(&mut self, to: PeerShard, message: &PeerMessage, now: Instant) {
-        let (PeerMessage::Replicate { ticket, object, .. } | PeerMessage::RegAccept { ticket, record: object, .. }) =
-            message
-        else {
-            return;
+        let copy = match message {
+            PeerMessage::Replicate { ticket, object, .. } | PeerMessage::RegAccept { ticket, record: object, .. } => {
+                Some((*ticket, object.bytes().len()))
+            }
+            // Most requests are gets, so they are the first to show that a peer is silent.
+            PeerMessage::Fetch { .. } => None,
+            _ => return,
         };
         let index = self.find(to).unwrap_or_else(|index| {
             self.peers.insert(index, (to, Window::default()));
             index
         });
-        self.peers[index].1.on_copy(*ticket, object.bytes().len(), now);
+        let window = &mut self.peers[index].1;
+        window.on_request(now);
+        if let Some((ticket, bytes)) = copy {
+            window.on_copy(ticket, bytes, now);
+        }
     }
 
     /// Records any message from a peer.

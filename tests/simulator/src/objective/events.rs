@@ -18,6 +18,8 @@ pub enum Event {
     Stalls,
     /// One disk takes 30 ms longer for each operation.
     SlowDisk,
+    /// The same, for a program that always asks the first replica and never hedges, like a Redis client.
+    SlowDiskPlainClient,
     /// One node hangs, and goes on.
     Hang,
     /// One node loses its power, and starts again.
@@ -86,7 +88,7 @@ impl Run {
                     (0..16).for_each(|_| world.schedule.at(now, Occurrence::Background(seat, now + time)));
                 }
             }
-            Event::SlowDisk => world.hardware[FAULTY.0].disk_delay = MILLI * 30,
+            Event::SlowDisk | Event::SlowDiskPlainClient => world.hardware[FAULTY.0].disk_delay = MILLI * 30,
             Event::Hang => faults.push((Duration::ZERO, Fault::Stall { node: FAULTY, shard: 0, time: lasts })),
             Event::Kill => {
                 faults

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use rondo_protocol::ring::ObjectKey;
 
+use super::TIMEOUT;
 use crate::random::{Permille, Random};
 
 /// The number of keys that gets read. They are in sorted runs, and no cache holds them.
@@ -17,6 +18,8 @@ pub struct Load {
     pub timeout: Duration,
     /// True if the puts write the keys that gets read. Otherwise each put writes a new key, and gets stay cold.
     pub writes_cold_keys: bool,
+    /// True if the program neither hedges nor avoids overdue nodes.
+    pub is_plain: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +31,11 @@ pub enum Pace {
 }
 
 impl Load {
+    /// A load with a timeout of one second, through the real client's rules.
+    pub fn new(pace: Pace, puts: Permille) -> Load {
+        Load { pace, puts, timeout: TIMEOUT, writes_cold_keys: false, is_plain: false }
+    }
+
     /// The key of the request with this number.
     pub fn key(&self, is_put: bool, number: usize, random: &mut Random) -> ObjectKey {
         match is_put {

@@ -80,7 +80,7 @@ impl Run {
         self.world.run(MILLI * 500, |_| false)?;
         self.await_in_sync()?;
         let pace = Pace::Rate(10 * COLD_KEYS as u32);
-        self.start(Load { pace, puts: Permille(1000), timeout: TIMEOUT, writes_cold_keys: true }, MILLI * 120);
+        self.start(Load { writes_cold_keys: true, ..Load::new(pace, Permille(1000)) }, MILLI * 120);
         self.world.run(WARM_UP * 2, |_| false)?;
         self.world.plan_fault(self.world.now(), Fault::Checkpoint { nodes: self.world.cluster.members() });
         self.world.run(WARM_UP, |_| false)
@@ -89,7 +89,7 @@ impl Run {
     /// Runs nine gets to one put beside `event`.
     fn serve_mix(&mut self, event: Event, scale: Scale) -> Result<(), Violation> {
         let load =
-            Load { pace: Pace::Rate(scale.rate), puts: Permille(100), timeout: TIMEOUT, writes_cold_keys: false };
+            Load { is_plain: event == Event::SlowDiskPlainClient, ..Load::new(Pace::Rate(scale.rate), Permille(100)) };
         let program = self.start(load, WARM_UP + scale.time);
         if event == Event::Flood {
             self.start(Load { pace: Pace::Depth(3000), puts: Permille(0), ..load }, WARM_UP + scale.time);
@@ -110,7 +110,7 @@ impl Run {
     fn load_keys(&mut self, event: Event) -> Result<(), Violation> {
         let pace = if event == Event::BulkLoad { Pace::Depth(512) } else { Pace::Rate(10_000) };
         let time = MILLI * 1500;
-        let program = self.start(Load { pace, puts: Permille(1000), timeout: TIMEOUT, writes_cold_keys: false }, time);
+        let program = self.start(Load::new(pace, Permille(1000)), time);
         self.world.run(WARM_UP, |_| false)?;
         self.measure(program, event, time)?;
         self.require(self.figures.failed == 0, "puts have failed")?;
@@ -129,7 +129,7 @@ impl Run {
     /// Finds the highest rate of gets, and then sends twice as many.
     fn overload(&mut self) -> Result<(), Violation> {
         let (probe, time) = (MILLI * 200, MILLI * 500);
-        let load = Load { pace: Pace::Depth(96), puts: Permille(0), timeout: MILLI * 200, writes_cold_keys: false };
+        let load = Load { timeout: MILLI * 200, ..Load::new(Pace::Depth(96), Permille(0)) };
         let program = self.start(load, probe);
         self.world.run(WARM_UP * 2 + probe, |_| false)?;
         let highest = Figures::of(&self.world.samples(program), |_| false).done as f64 / probe.as_secs_f64();

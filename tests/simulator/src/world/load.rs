@@ -144,7 +144,7 @@ impl World {
         let (request, delay) = (&mut program.requests[number], program.hedging.delay());
         let lateness = |seat: Seat| {
             let link = program.links.get(&seat).filter(|link| link.session.has_room())?;
-            Some((link.lateness.overdue_by(now, delay), seat))
+            Some((if program.load.is_plain { Duration::ZERO } else { link.lateness.overdue_by(now, delay) }, seat))
         };
         let replicas = self.cluster.replicas_of(&request.key).into_iter().filter(|seat| !request.asked.contains(seat));
         let Some((_, seat)) = replicas.filter_map(lateness).min_by_key(|(overdue, _)| *overdue) else { return false };
@@ -159,7 +159,7 @@ impl World {
         link.lateness.on_request(request.awaited(), now);
         request.asked.push(seat);
         (request.open, request.sample.node) = (request.open + 1, Some(seat));
-        if !request.sample.is_put && request.open == 1 {
+        if !request.sample.is_put && request.open == 1 && !program.load.is_plain {
             self.schedule.after(delay, Occurrence::Load(index, LoadStep::Hedge(number)));
         }
         let (to, last) = ((link.connection, seat, link.life), link.last_to_server);
