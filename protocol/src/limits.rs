@@ -75,6 +75,8 @@ pub const FREE_WRITES_A_SECOND: u32 = 2000;
 pub const FREE_WRITES_BURST: u32 = FREE_WRITES_A_SECOND / 10;
 /// A write counts once more against the free rate for each this many bytes, so that large values are paced too.
 pub const FREE_WRITE_BYTES: usize = 4096;
+/// How often the windows are searched for copies that have no answer after [`PEER_WAIT_MAX`].
+pub const LOST_COPIES_INTERVAL: Duration = Duration::from_secs(1);
 /// How often held writes are examined if no event arrives.
 pub const HELD_WRITES_POLL: Duration = Duration::from_millis(5);
 /// A peer shard counts as silent if it has sent nothing for this long after a request. A write whose

@@ -227,7 +227,7 @@ impl ShardCore {
             }
         }
         self.operations.refresh_earliest();
-        flow::send_notices(cx);
+        flow::on_deadline(cx);
         watch::end_waits(cx);
         feed::end_waits(&mut self.operations, cx);
         repair::proceed(&mut self.operations, cx);

@@ -134,8 +134,9 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
 }
 
-/// Notifies the peers that are left behind that they have missed copies, if that is due.
-pub(crate) fn send_notices(cx: &mut Context<'_>) {
+/// Does the periodic work that is due: forgets lost copies, and notifies the peers that have missed some.
+pub(crate) fn on_deadline(cx: &mut Context<'_>) {
+    cx.state.flow.windows.forget_lost(cx.now.instant);
     for peer in cx.state.flow.windows.take_due_notices(cx.now.instant) {
         cx.send_back(peer, PeerMessage::Missed);
     }
@@ -240,11 +241,11 @@ fn has_waited(ticket: Ticket, time: Duration, operations: &mut InFlight, cx: &Co
 }
 
 impl Flow {
-    /// When [`finish_event`] or [`send_notices`] must be called next. Time alone can open a window, and it refills the
+    /// When [`finish_event`] or [`on_deadline`] must be called next. Time alone can open a window, and it refills the
     /// free rate.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let poll = (!self.queued.is_empty()).then_some(self.polled_at + HELD_WRITES_POLL);
-        poll.into_iter().chain(self.windows.next_notice()).min()
+        poll.into_iter().chain(self.windows.next_deadline()).min()
     }
 
     /// Puts the parked writes back at the front of the queue, to be examined again.

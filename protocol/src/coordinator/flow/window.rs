@@ -83,13 +83,15 @@ impl Window {
         was_silent
     }
 
-    /// Forgets the copies that are so old that they or their answers must have been lost.
-    #[inline]
-    pub(super) fn forget_lost(&mut self, now: Instant) {
+    /// Forgets the requests that are so old that they or their answers must have been lost. Returns true if others are
+    /// still unanswered.
+    pub(super) fn forget_lost(&mut self, now: Instant) -> bool {
+        self.unheard_since.take_if(|since| *since + PEER_WAIT_MAX < now);
         while let Some(lost) = self.copies.front().filter(|copy| copy.sent + PEER_WAIT_MAX < now) {
             self.bytes -= lost.bytes;
             self.copies.pop_front();
         }
+        !self.copies.is_empty() || self.unheard_since.is_some()
     }
 
     /// True if a new write should wait for this peer. A peer that has kept writers waiting for too long is left behind.
@@ -217,9 +219,11 @@ mod tests {
     }
 
     #[test]
-    fn lost_copies_do_not_close_a_window_for_ever() {
+    fn lost_requests_leave_a_window_neither_closed_nor_silent() {
         let mut window = full();
-        window.forget_lost(START + PEER_WAIT_MAX + MILLI);
+        window.on_request(START);
+        let later = START + PEER_WAIT_MAX + MILLI;
+        assert!(window.forget_lost(START + PEER_WAIT_MAX) && !window.forget_lost(later) && !window.is_silent(later));
         assert_eq!((window.copies(), window.bytes), (0, 0));
     }
 

@@ -1,7 +1,7 @@
 //! The windows of all peer shards, and the notices for peers that have missed copies.
 
 use super::window::Window;
-use crate::limits::LINK_NOTICE_AFTER;
+use crate::limits::{LINK_NOTICE_AFTER, LOST_COPIES_INTERVAL};
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -15,6 +15,8 @@ pub(crate) struct Windows {
     peers: Vec<(PeerShard, Window)>,
     /// When the owed notices are sent.
     notice_at: Option<Instant>,
+    /// When to look for lost requests. `None` while no request is unanswered.
+    lost_check_at: Option<Instant>,
     /// True if a silent peer has been heard or a link has changed, since [`Windows::take_news`].
     has_news: bool,
 }
@@ -35,6 +37,7 @@ impl Windows {
             self.peers.insert(index, (to, Window::default()));
             index
         });
+        self.lost_check_at.get_or_insert(now + LOST_COPIES_INTERVAL);
         let window = &mut self.peers[index].1;
         window.on_request(now);
         if let Some((ticket, bytes)) = copy {
@@ -57,7 +60,6 @@ impl Windows {
             }
             _ => {}
         }
-        window.forget_lost(now);
     }
 
     /// Forgets the window of a peer whose link is down. The link itself notifies the peer when it is up again.
@@ -83,8 +85,19 @@ impl Windows {
         true
     }
 
-    pub(crate) fn next_notice(&self) -> Option<Instant> {
-        self.notice_at
+    /// When [`Windows::forget_lost`] or [`Windows::take_due_notices`] has work next.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.notice_at.into_iter().chain(self.lost_check_at).min()
+    }
+
+    /// Forgets the requests that a link has dropped, if a check is due.
+    pub(super) fn forget_lost(&mut self, now: Instant) {
+        if self.lost_check_at.take_if(|due| *due <= now).is_some() {
+            let unanswered =
+                self.peers.iter_mut().map(|(_, window)| usize::from(window.forget_lost(now))).sum::<usize>();
+            self.lost_check_at = (0 < unanswered).then_some(now + LOST_COPIES_INTERVAL);
+            self.has_news = true;
+        }
     }
 
     /// Returns the peers that must now be notified that they have missed copies.
