@@ -98,6 +98,7 @@ impl SharedStore {
         let mut state = self.state();
         let found = locate(&state.runs, token, routed);
         found.iter().for_each(|(file, offset)| state.directory.rot(file, offset + AT));
+        state.runs.forget_read_ahead();
         state.backups = BackupChain::default();
         found.is_some()
     }

@@ -114,6 +114,12 @@ impl<D: RunDisk> RunStore<D> {
         Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, None)?), None))
     }
 
+    /// Drops the bytes that scans have read ahead, so that the next scan sees a file that a test has damaged.
+    #[cfg(feature = "testing")]
+    pub fn forget_read_ahead(&mut self) {
+        self.buffers = PageBuffers::default();
+    }
+
     /// The names of the live runs, ordered by number.
     pub(crate) fn names(&self) -> Vec<RunName> {
         let mut names: Vec<RunName> = self.state.run_set().parts.iter().map(|part| part.run.name).collect();
