@@ -3,6 +3,9 @@
 //! Backups made within the retention period are kept. The following are kept regardless of age: the newest cluster
 //! backup that holds every key, the newest backups of each member, and the backups on which a kept incremental backup
 //! builds. Backups that this process cannot read are kept too.
+//!
+//! A listing may be wrong, for example while a server of the object storage restarts. A backup is therefore removed only
+//! if two listings agree on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +31,19 @@ pub(crate) struct Pruned {
 /// Removes the backups made before `cutoff_millis` (Unix time) that are no longer needed. Even if this is interrupted,
 /// no remaining incremental backup loses its parent.
 pub(crate) fn prune(repository: &Repository, cutoff_millis: u64, is_dry_run: bool) -> Result<Pruned, BackupError> {
-    let pruned = select(&repository.list()?, &common_name(cutoff_millis));
+    let cutoff = common_name(cutoff_millis);
+    let mut listing = repository.list()?;
+    let mut pruned = select(&listing, &cutoff);
+    if !pruned.removed.is_empty() {
+        listing = repository.list()?;
+        // Each selection has increments before their parents, so a common prefix breaks no chain in either listing.
+        let again = select(&listing, &cutoff).removed;
+        pruned.removed.truncate(pruned.removed.iter().zip(&again).take_while(|(one, other)| one == other).count());
+    }
+    let removed: BTreeSet<&String> = pruned.removed.iter().collect();
+    let expired = readable(&listing.backups).filter(|manifest| removed.contains(&manifest.id));
+    pruned.bytes = expired.map(BackupManifest::bytes).sum();
+    pruned.kept = listing.backups.iter().filter(|listed| !removed.contains(&listed.id)).count();
     if !is_dry_run {
         pruned.removed.iter().try_for_each(|name| repository.remove(name))?;
     }
@@ -52,16 +67,15 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
         let node = node_of(name.trim_end_matches(".partial"));
         name.as_str() < cutoff && backups.iter().any(|later| **name < later.id && node_of(&later.id) == node)
     };
-    let abandoned = listing.partial.iter().filter(is_abandoned).cloned();
+    let abandoned = listing.partial.iter().filter(is_abandoned).filter(|name| !kept.contains(name.as_str())).cloned();
     let unjudged = backups.iter().filter(|listed| is_unjudged(listed));
     Pruned {
-        bytes: expired.iter().filter_map(|id| by_id.get(id)).map(|manifest| manifest.bytes()).sum(),
         removed: expired.into_iter().map(str::to_owned).chain(abandoned).collect(),
-        kept: kept.len(),
         has_good_backup: CommonBackup::among(backups).iter().any(CommonBackup::holds_all_keys),
         unjudged: unjudged
             .filter_map(|listed| Some(format!("{}: {}", listed.id, listed.manifest.as_ref().err()?)))
             .collect(),
+        ..Pruned::default()
     }
 }
 
@@ -100,16 +114,17 @@ fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
     newest.into_values().collect()
 }
 
+/// Returns the IDs in `open` and those of their ancestors, including ancestors that are not among `backups`.
 fn with_parents<'a>(backups: &'a [Listed], mut open: Vec<&'a str>) -> BTreeSet<&'a str> {
     let mut kept = BTreeSet::new();
     while let Some(id) = open.pop() {
-        let Ok(index) = backups.binary_search_by(|listed| listed.id.as_str().cmp(id)) else { continue };
-        match &backups[index].manifest {
+        let index = backups.partition_point(|listed| listed.id.as_str() < id);
+        match backups.get(index).filter(|listed| listed.id == id).map(|listed| &listed.manifest) {
             _ if !kept.insert(id) => {}
-            Ok(manifest) => open.extend(manifest.parent.as_deref()),
-            // This backup's parent is unknown, because its manifest is unreadable. Keep all earlier backups of the same
-            // node, since any of them could be the parent.
-            Err(_) => open.extend(
+            Some(Ok(manifest)) => open.extend(manifest.parent.as_deref()),
+            // This backup's parent is unknown, because its manifest is unreadable or was not listed. Keep all earlier
+            // backups of the same node, since any of them could be the parent.
+            Some(Err(_)) | None => open.extend(
                 backups[..index].iter().map(|listed| &*listed.id).filter(|other| node_of(other) == node_of(id)),
             ),
         }
@@ -172,6 +187,13 @@ mod tests {
         let foreign = Listed { manifest: Err(BackupError::unfit("of another key".to_owned())), ..part("a", 2, None) };
         let backups = vec![part("a", 1, None), foreign, part("a", 3, None), part("d", 3, None), part("a", 4, None)];
         assert_eq!(removed(backups, 9), ["3a", "3d"]);
+    }
+
+    #[test]
+    fn a_parent_that_is_listed_without_its_manifest_stays_with_its_ancestors() {
+        let backups = vec![part("a", 1, None), part("a", 3, Some(2))];
+        let listing = Listing { backups, partial: vec![backup_id(2, "a")], ..Listing::default() };
+        assert_eq!(select(&listing, &common_name(9)).removed, [""; 0]);
     }
 
     #[test]

@@ -167,7 +167,8 @@ impl S3Bucket {
         let code = between("<Code>", "</Code>").unwrap_or_default();
         let remedy = match (status, code) {
             (_, "NoSuchBucket") => "create the bucket, or correct its name".to_owned(),
-            (Some(404), _) => return (io::ErrorKind::NotFound.into(), false),
+            (Some(404), "NoSuchKey") => return (io::ErrorKind::NotFound.into(), false),
+            (Some(404), "") => "check the endpoint, and any gateway in front of the server".to_owned(),
             (Some(416), _) => return (io::ErrorKind::UnexpectedEof.into(), false),
             (_, "RequestTimeTooSkewed") => "correct this machine's clock".to_owned(),
             (Some(401 | 403), _) => format!("check {KEYS}, and the permissions of that key"),
@@ -185,7 +186,11 @@ impl S3Bucket {
         );
         let message = format!("{}; {remedy}", cause.unwrap_or_default());
         let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, "…"));
-        let may_pass = code == "RequestTimeout" || status.is_none_or(|status| matches!(status, 408 | 429 | 500..));
+        // A 404 without an S3 error code comes from a gateway whose server is down. It says nothing about the object.
+        let is_of_gateway = (status, code) == (Some(404), "");
+        let may_pass = is_of_gateway
+            || code == "RequestTimeout"
+            || status.is_none_or(|status| matches!(status, 408 | 429 | 500..));
         (io::Error::other(message), may_pass)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::bucket::{Bucket, ListedFile, ObjectFile};
 use super::error::BackupError;
+use super::manifest::MANIFEST;
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, RawFile, Wrapped, wrapped_file};
 use std::fs::{self, File};
@@ -37,6 +38,20 @@ impl Medium {
         let mut files = listed.map_err(BackupError::io("list", &path))?;
         files.sort_unstable();
         Ok(files)
+    }
+
+    /// True if `name` exists. A symbolic link exists even if its target does not: the target may be on a disk that is not
+    /// mounted.
+    pub(super) fn has_file(&self, name: &str) -> Result<bool, BackupError> {
+        let path = self.path().join(name);
+        let found = match self {
+            Medium::Directory(_) => fs::symlink_metadata(&path).map(drop),
+            Medium::Bucket(bucket) => bucket.read(name, 0..1).map(drop),
+        };
+        match found {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            found => found.map(|()| true).map_err(BackupError::io("read", &path)),
+        }
     }
 
     /// Reads and decrypts a whole file, or its first `bytes_max` bytes. Also returns under which key it is encrypted.
@@ -75,18 +90,20 @@ impl Medium {
         }
     }
 
-    /// Removes a directory or prefix with its files. A missing directory is not an error, because several nodes may
-    /// remove it concurrently.
+    /// Removes the directory or prefix of a partial backup with its files. A missing file is not an error, because
+    /// several nodes may remove it concurrently. A prefix with a manifest is refused, because it is a backup.
     pub(super) fn remove_all(&self, directory: &str) -> Result<(), BackupError> {
         let path = self.path().join(directory);
-        let removed = match self {
-            Medium::Directory(_) => fs::remove_dir_all(&path),
-            Medium::Bucket(bucket) => bucket.list(directory).and_then(|files| {
-                let mut objects = files.iter().filter(|file| file.bytes.is_some());
-                objects.try_for_each(|file| bucket.remove(&format!("{directory}/{}", file.name)))
-            }),
+        let Medium::Bucket(bucket) = self else {
+            return ignore_missing(fs::remove_dir_all(&path)).map_err(BackupError::io("remove", &path));
         };
-        ignore_missing(removed).map_err(BackupError::io("remove", &path))
+        let files = self.list(directory)?;
+        if files.iter().any(|file| file.name == MANIFEST) {
+            let what = "the object storage reported its manifest as absent, but still lists it";
+            return Err(BackupError::unfit(format!("{} was not removed: {what}; try again", path.display())));
+        }
+        let remove = |file: &ListedFile| ignore_missing(bucket.remove(&format!("{directory}/{}", file.name)));
+        files.iter().filter(|file| file.bytes.is_some()).try_for_each(remove).map_err(BackupError::io("remove", &path))
     }
 }
 
@@ -99,9 +116,10 @@ fn list_directory(path: &Path) -> io::Result<Vec<ListedFile>> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // Skip a missing entry: another node may have renamed or removed it since the listing.
         match fs::metadata(entry.path()) {
             Ok(found) => files.push(ListedFile { name, bytes: (!found.is_dir()).then_some(found.len()) }),
+            Err(_) if entry.file_type()?.is_symlink() => files.push(ListedFile { name, bytes: None }),
+            // Skip a missing entry: another node may have renamed or removed it since the listing.
             Err(error) => ignore_missing(Err(error))?,
         }
     }

@@ -154,16 +154,18 @@ impl Repository {
 
     /// Reads the manifest of backup `id` and checks that its files exist. `None` if the backup is partial.
     fn examine(&self, id: &str) -> Result<Option<Listed>, BackupError> {
-        let files = match self.medium.list(id) {
-            Err(error) if error.is_missing() => return Ok(None),
-            Err(error) if matches!(self.medium, Medium::Directory(_)) => {
+        let files = match (&self.medium, self.medium.list(id)) {
+            (Medium::Directory(_), Ok(files)) => files,
+            (Medium::Directory(_), Err(error)) if error.is_missing() && !self.has(id)? => return Ok(None),
+            (Medium::Directory(_), Err(error)) => {
                 return Ok(Some(Listed { id: id.to_owned(), manifest: Err(error), problem: None }));
             }
-            files => files?,
+            (Medium::Bucket(_), files) => match files? {
+                files if files.iter().any(|file| file.name == MANIFEST) => files,
+                _ if self.medium.has_file(&format!("{id}/{MANIFEST}"))? => self.medium.list(id)?,
+                _ => return Ok(None),
+            },
         };
-        if matches!(self.medium, Medium::Bucket(_)) && files.iter().all(|file| file.name != MANIFEST) {
-            return Ok(None);
-        }
         let manifest = self.manifest(id).and_then(|manifest| {
             let found = manifest.cluster_id().unwrap_or_default();
             check_cluster(&self.backup_path(id), found, self.cluster_id.unwrap_or(found)).map(|()| manifest)
@@ -177,12 +179,14 @@ impl Repository {
         self.path().join(id)
     }
 
-    /// True if the repository has a backup of this name, readable or not.
+    /// True if the repository has a backup of this name, readable or not. In a bucket, a backup counts as absent only if
+    /// a listing and a read both lack its manifest.
     pub fn has(&self, id: &str) -> Result<bool, BackupError> {
         match &self.medium {
             _ if !is_id(id) => Ok(false),
-            Medium::Directory(path) => Ok(path.join(id).is_dir()),
-            Medium::Bucket(_) => Ok(self.medium.list(id)?.iter().any(|file| file.name == MANIFEST)),
+            Medium::Directory(_) => self.medium.has_file(id),
+            Medium::Bucket(_) => Ok(self.medium.list(id)?.iter().any(|file| file.name == MANIFEST)
+                || self.medium.has_file(&format!("{id}/{MANIFEST}"))?),
         }
     }
 
