@@ -525,3 +525,19 @@ fn filled_keys_are_in_the_next_backup_whether_it_is_full_or_an_increment() {
     assert_eq!((increment.records(), node.read(&increment.id).0), (3, node.contents.clone()));
     assert_eq!(node.back_up(&[]).records(), 0);
 }
+
+#[test]
+fn an_increment_after_a_rollback_has_the_new_values_of_reused_record_numbers() {
+    let mut node = Node::new();
+    let import = |node: &mut Node, keys: u64, value: &str| {
+        (0..SHARDS).for_each(|shard| drop(fs::remove_dir_all(node.shard(shard))));
+        (node.lsn, node.contents) = (0, Contents::new());
+        node.write((0..keys).map(|n| (n, value.into())));
+        node.try_backup(&[])
+    };
+    import(&mut node, 20, "wrong").expect("copied");
+    let increment = import(&mut node, 20, "corrected").expect("copied");
+    assert_eq!(node.read(&increment.id), (node.contents.clone(), Losses::default()));
+    let shorter = import(&mut node, 10, "again").expect_err("the log ends before that of the parent");
+    assert!(matches!(&shorter, BackupError::Parent(why) if why.contains("rolled back")), "{shorter}");
+}

@@ -78,6 +78,9 @@ impl Chain {
         if BACKUP_CHAIN_MAX <= self.links.len() {
             return Ok(Some(format!("its chain has {BACKUP_CHAIN_MAX} backups already")));
         }
+        if self.links.iter().flat_map(|link| &link.shards).any(|part| part.upto < part.after) {
+            return Ok(Some("the data directory was rolled back between two backups of its chain".to_owned()));
+        }
         let medium = self.repository.medium();
         for link in &self.links {
             if let Some(problem) = link.missing_file(&medium.list(&link.id)?) {

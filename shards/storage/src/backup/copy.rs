@@ -53,6 +53,11 @@ pub fn copy_shard(
     progress: &JobProgress,
     is_cancelled: &AtomicBool,
 ) -> Result<ShardPart, BackupError> {
+    // A restore relies on LSNs that grow along a chain, to tell which records a damaged file may have replaced.
+    if part.upto < part.after {
+        let what = "has fewer records than in that backup, so its data directory was rolled back";
+        return Err(BackupError::Parent(format!("shard {} {what}", part.shard)));
+    }
     let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
     let (rate_limiter, shard) = (SpareThrottle::new(snapshot.1.clone()), part.shard);
     let on_file = &|file: &mut RunFile| to.add_file(shard, file);
@@ -152,8 +157,8 @@ impl<D: RunDisk> Known<D> {
     }
 
     /// True if the parent backups already contain `record`. A record's log sequence number (LSN) alone cannot decide
-    /// this. Objects that repair has imported in bulk all have LSN 0, and an interrupted parent backup can lack records
-    /// of any LSN.
+    /// this. A data directory that was rolled back gives the same LSNs to other writes, objects that repair has imported
+    /// in bulk all have LSN 0, and an interrupted parent backup can lack records of any LSN.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self
@@ -163,7 +168,7 @@ impl<D: RunDisk> Known<D> {
         }
         self.same.as_ref().is_some_and(|Newest { key, entry, .. }| {
             let is_same_object = entry.spot.kind == Kind::Object && entry.digest == record.entry.digest;
-            *key == record.key && entry.lsn == record.entry.lsn && (entry.lsn != Lsn(0) || is_same_object)
+            *key == record.key && entry.lsn == record.entry.lsn && is_same_object
         })
     }
 }

@@ -22,8 +22,9 @@ pub enum BackupError {
     /// The shard's sorted store could not be read.
     #[error("cannot copy the data of shard {shard}: {what}")]
     Store { shard: u16, what: String },
-    /// The parent of an incremental backup is damaged. A full backup is still possible, because it needs no parent.
-    #[error("cannot read the parent backup: {0}")]
+    /// The parent of an incremental backup is damaged or unsuitable. A full backup is still possible, because it needs no
+    /// parent.
+    #[error("cannot build on the parent backup: {0}")]
     Parent(String),
 }
 
