@@ -541,3 +541,25 @@ fn an_increment_after_a_rollback_has_the_new_values_of_reused_record_numbers() {
     let shorter = import(&mut node, 10, "again").expect_err("the log ends before that of the parent");
     assert!(matches!(&shorter, BackupError::Parent(why) if why.contains("rolled back")), "{shorter}");
 }
+
+#[test]
+fn a_run_that_vanished_from_the_store_is_a_loss_and_its_keys_are_not_recorded_as_removed() {
+    for vanished in 0..3 {
+        let mut node = Node::new();
+        node.write((0..20).map(|n| (n, vec![1; 20_000])));
+        node.back_up(&[]);
+        node.write((20..40).map(|n| (n, vec![2; 500])));
+        node.write((30..50).map(|n| (n, vec![3; 10])));
+        let files = fs::read_dir(node.shard(0).join(STORE_DIR)).expect("a store");
+        let mut runs: Vec<PathBuf> = files.map(|file| file.expect("a file").path()).collect();
+        runs.retain(|path| path.to_string_lossy().contains("/run-"));
+        runs.sort();
+        fs::remove_file(&runs[vanished]).expect("each checkpoint has left a run");
+        let increment = node.back_up(&[]);
+        assert!(increment.losses().concat().contains("was missing"), "run {vanished}: {:?}", increment.losses());
+        let (left, _) = node.read(&increment.id);
+        let wounds = increment.shards[0].wounds.clone();
+        check_what_is_left(&node.contents, &left, &Losses { wounds, ..Losses::default() });
+        assert!(increment.shards[0].runs.iter().all(|run| run.records <= 15), "only keys from 20 on: {increment:?}");
+    }
+}

@@ -8,32 +8,19 @@ use super::chain::Chain;
 use super::error::BackupError;
 use super::manifest::{RunFile, ShardPart};
 use super::partial::Partial;
-use crate::cluster_keys::Keyring;
-use crate::disk::StdDisk;
+use super::snapshot::ShardSnapshot;
 use crate::job_progress::JobProgress;
 use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{Kind, Merged, Newest, RunDisk, RunWriter, SharedDevice, Source, SpareThrottle, look};
+use crate::runs::{Kind, Merged, Newest, RunDisk, RunWriter, Source, SpareThrottle};
 use crate::set_aside::unix_seconds;
-use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
+use crate::sorted_store::{split_stored_key, token_at};
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::io;
 use std::path::Path;
-
-/// A snapshot of a shard's store. It stays readable while the shard writes, compacts and removes files.
-pub struct ShardSnapshot(Vec<Source<StdDisk>>, SharedDevice);
-
-impl ShardSnapshot {
-    /// Takes a snapshot of the shard in `shard_path`, which may be running.
-    pub fn take(shard: u16, shard_path: &Path, keyring: &Keyring) -> Result<ShardSnapshot, BackupError> {
-        let runs = StdDisk::open(shard_path.join(STORE_DIR), keyring).and_then(|disk| look(&disk));
-        runs.map(|runs| ShardSnapshot(runs, SharedDevice::of(shard_path)))
-            .map_err(|error| BackupError::Store { shard, what: error.to_string() })
-    }
-}
 
 /// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. Only keys that begin with
 /// `prefix` are copied; here a key includes its keyspace prefix. Records that the earlier backups in `parents` already
@@ -41,12 +28,13 @@ impl ShardSnapshot {
 ///
 /// `part` is the shard's entry in the backup manifest, filled in as far as is known before the copy. It lists the
 /// ranges in which the shard has lost data. In those ranges, a record is omitted if a newer version may have been lost.
+/// The same holds for the ranges of files that are missing from the snapshot.
 ///
 /// If `parents` has a key that the snapshot lacks, the shard has deleted the key and purged its tombstone. The backup
-/// records such a key as removed.
+/// records such a key as removed, unless the shard may have lost it.
 pub fn copy_shard(
     snapshot: &ShardSnapshot,
-    part: ShardPart,
+    mut part: ShardPart,
     prefix: &[u8],
     parents: Option<&Chain>,
     to: &Partial,
@@ -58,11 +46,12 @@ pub fn copy_shard(
         let what = "has fewer records than in that backup, so its data directory was rolled back";
         return Err(BackupError::Parent(format!("shard {} {what}", part.shard)));
     }
+    part.wounds.extend(snapshot.losses(Lsn(part.upto)));
     let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
-    let (rate_limiter, shard) = (SpareThrottle::new(snapshot.1.clone()), part.shard);
+    let (rate_limiter, shard) = (SpareThrottle::new(snapshot.device()), part.shard);
     let on_file = &|file: &mut RunFile| to.add_file(shard, file);
     let target = CopyTarget { disk: to.disk(), path: &to.path(), run_bytes_max: to.run_bytes_max(), on_file };
-    let part = copy_records(snapshot.0.clone(), known, part, prefix, &target, &|token, bytes| {
+    let part = copy_records(snapshot.sources(), known, part, prefix, &target, &|token, bytes| {
         if is_cancelled.load(Ordering::Acquire) {
             return Err(BackupError::Cut);
         }
@@ -103,7 +92,9 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     loop {
         let newest = merged.next().map_err(unread)?;
         while let Some(key) = known.missing_before(newest.as_ref().map(|newest| &newest.key[..])).map_err(of_parent)? {
-            files.append(&key, |writer| writer.append(&key, Lsn(part.upto), Kind::Removed, &[]))?;
+            if !part.wounds.doubt(token_at(&key), Lsn(0)) {
+                files.append(&key, |writer| writer.append(&key, Lsn(part.upto), Kind::Removed, &[]))?;
+            }
         }
         let Some(newest) = newest else { break };
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };

@@ -25,13 +25,14 @@ mod partial;
 mod place;
 mod reader;
 mod repository;
+mod snapshot;
 mod verify;
 
 pub use bucket::{Bucket, ListedFile, MultipartUpload};
 pub use chain::Chain;
+pub use copy::copy_shard;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use copy::{CopyTarget, copy_records};
-pub use copy::{ShardSnapshot, copy_shard};
 pub use error::BackupError;
 pub use manifest::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember, KeyspaceRule, RunFile, ShardPart};
 pub use medium::Medium;
@@ -40,4 +41,5 @@ pub use partial::Partial;
 pub use place::place;
 pub use reader::{ChainReader, Losses};
 pub use repository::{Listed, Listing, Repository};
+pub use snapshot::ShardSnapshot;
 pub use verify::{Verified, verify_backup};

@@ -102,7 +102,7 @@ impl Layout {
     /// Finds the gaps left by lost run files (SSTables). A gap is a token range in which the data of some checkpoints
     /// (memtable flushes) is missing. `last` is the number of the newest checkpoint. Each gap is returned with the
     /// index of the next newer run, if there is one.
-    pub(super) fn gaps(&self, area_of: impl Fn(u32) -> Area, last: u32) -> Vec<(Area, Option<u32>)> {
+    pub(crate) fn gaps(&self, area_of: impl Fn(u32) -> Area, last: u32) -> Vec<(Area, Option<u32>)> {
         let mut gaps: Vec<(Area, Option<u32>)> = Vec::new();
         for (tokens, stack) in self.columns() {
             let mut covered = 0;
