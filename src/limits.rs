@@ -269,8 +269,13 @@ pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
 pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
 /// How long a job or command keeps retrying during an outage of the object storage.
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
-/// Time between two attempts of a request to object storage.
-pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How long requests are retried while the object storage has never answered. It is short, because the address may be
+/// wrong.
+pub(crate) const S3_FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// The first pause between two attempts of a request to object storage. It doubles after each attempt.
+pub(crate) const S3_RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest pause between two attempts. Some servers accept only one write to a name in each second.
+pub(crate) const S3_RETRY_PAUSE_MAX: Duration = Duration::from_millis(1500);
 /// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. Even
 /// when split among several shards, a chunk is large enough to fill a request frame for each.
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;

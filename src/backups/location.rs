@@ -67,6 +67,13 @@ impl TryFrom<PathBuf> for Location {
                 "{scheme}:// is not supported; use a directory, or s3://BUCKET/PREFIX?endpoint=URL for any \
                  S3-compatible server"
             )),
+            None if typed
+                .to_str()
+                .and_then(|text| text.get(..3))
+                .is_some_and(|start| start.eq_ignore_ascii_case("s3:")) =>
+            {
+                Err("an S3 location begins with s3://; for a directory of this name, put ./ before it".to_owned())
+            }
             None => Ok(Location::Directory(typed)),
         }
     }
@@ -112,6 +119,8 @@ mod tests {
             "s3://bucket?endpoint=https://id:hunter2@host",
             "s3://bucket?endpoint=hunter2",
             "s3:///hunter2",
+            "s3:hunter2/x",
+            "S3:/hunter2/x",
             "s3://bucket/../hunter2",
             "https://id:hunter2@host/bucket",
         ] {

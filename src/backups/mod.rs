@@ -8,6 +8,7 @@ mod location;
 mod record;
 pub(crate) mod retention;
 mod s3;
+mod s3_failure;
 pub(crate) mod schedule;
 
 pub(crate) use common::CommonBackup;

@@ -1,30 +1,30 @@
 //! S3-compatible object storage as a [`Bucket`].
 //!
 //! Credentials come only from the environment of the process, so they appear in no admin request, cluster topology or
-//! log. Error messages include the server's error code. They omit the server's error text, because it may contain the
-//! access key.
+//! log.
 
-use std::error::Error;
 use std::fmt;
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path as ObjectPath;
 use object_store::{ClientConfigKey, GetOptions, MultipartId, ObjectStore, ObjectStoreExt, RetryConfig};
 use rondo_storage::backup::{Bucket, ListedFile, MultipartUpload};
 use tokio::runtime::Runtime;
 
-use crate::limits::{S3_CONNECT_WITHIN, S3_OUTAGE_MAX, S3_REQUEST_WITHIN, S3_RETRY_PAUSE};
+use super::s3_failure::{KEYS, S3Failure};
+use crate::limits::{
+    S3_CONNECT_WITHIN, S3_FIRST_ANSWER_WITHIN, S3_OUTAGE_MAX, S3_REQUEST_WITHIN, S3_RETRY_PAUSE_MAX, S3_RETRY_PAUSE_MIN,
+};
 
 /// The environment variable that allows fetching S3 credentials from the machine's instance metadata service.
 const INSTANCE_ROLE: &str = "RONDO_S3_INSTANCE_ROLE";
-const KEYS: &str = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 
 /// A parsed S3 location of the form `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +39,10 @@ pub(super) struct S3Bucket {
     url: String,
     prefix: ObjectPath,
     store: AmazonS3,
+    builder: AmazonS3Builder,
+    /// The client that sends a checksum with each write, once the server has asked for one. It is not the default,
+    /// because some servers refuse that header.
+    checksummed: OnceLock<AmazonS3>,
     runtime: Runtime,
     /// Strings that are redacted from all messages.
     secrets: Vec<String>,
@@ -51,8 +55,11 @@ pub(super) struct S3Bucket {
 struct S3Upload {
     bucket: Arc<S3Bucket>,
     path: ObjectPath,
+    /// The client that began the upload. Either all parts have checksums, or none.
+    store: AmazonS3,
     id: MultipartId,
     parts: Vec<(usize, PartId)>,
+    bytes: u64,
     is_complete: bool,
 }
 
@@ -127,9 +134,9 @@ impl S3Bucket {
         let (url, secrets) = (address.url(), secrets.collect());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot connect to {url}: {error}"))?;
-        let store = builder.build().map_err(|error| format!("cannot connect to {url}: {error}"))?;
+        let store = builder.clone().build().map_err(|error| format!("cannot connect to {url}: {error}"))?;
         let (prefix, has_answered) = (address.prefix.clone(), AtomicBool::new(false));
-        Ok(S3Bucket { url, prefix, store, runtime, secrets, has_answered, stop })
+        Ok(S3Bucket { url, prefix, store, builder, checksummed: OnceLock::new(), runtime, secrets, has_answered, stop })
     }
 
     fn path_of(&self, name: &str) -> ObjectPath {
@@ -137,61 +144,39 @@ impl S3Bucket {
     }
 
     /// Sends a request to the S3 server. During an outage, retries it for up to [`S3_OUTAGE_MAX`].
-    fn send<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> io::Result<T> {
-        let (began, mut is_first) = (Instant::now(), true);
+    fn send<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T, S3Failure> {
+        let (began, mut pause) = (Instant::now(), S3_RETRY_PAUSE_MIN);
         loop {
-            let error = match self.runtime.block_on(request()) {
-                Ok(answer) => {
-                    self.has_answered.store(true, Ordering::Relaxed);
-                    return Ok(answer);
-                }
-                Err(error) => error,
-            };
-            let (error, may_pass) = self.explain(&error);
-            let is_patient = self.has_answered.load(Ordering::Relaxed) && began.elapsed() < S3_OUTAGE_MAX;
-            if !may_pass || self.stop.load(Ordering::Acquire) || !(is_first || is_patient) {
-                return Err(error);
+            let answer = self.runtime.block_on(request()).map_err(|error| S3Failure::of(&error, &self.secrets));
+            self.has_answered.fetch_or(answer.as_ref().err().is_none_or(S3Failure::is_answer), Ordering::Relaxed);
+            let Err(failure) = answer else { return answer };
+            let limit = if self.has_answered.load(Ordering::Relaxed) { S3_OUTAGE_MAX } else { S3_FIRST_ANSWER_WITHIN };
+            let is_first = pause == S3_RETRY_PAUSE_MIN;
+            if !failure.may_pass() || self.stop.load(Ordering::Acquire) || !is_first && limit <= began.elapsed() {
+                return Err(failure);
             }
-            if std::mem::take(&mut is_first) {
+            if is_first {
+                let error = io::Error::from(failure);
                 tracing::warn!(url = self.url, %error, "a request to object storage failed; retrying");
             }
-            std::thread::sleep(S3_RETRY_PAUSE);
+            std::thread::sleep(pause);
+            pause = S3_RETRY_PAUSE_MAX.min(2 * pause);
         }
     }
 
-    /// Returns the error to show to users, and whether a retry may succeed.
-    fn explain(&self, error: &object_store::Error) -> (io::Error, bool) {
-        let text = error.to_string();
-        let between = |start, end| Some(text.split_once(start)?.1.split_once(end)?.0);
-        let status = between("status code: ", " ").and_then(|status| status.parse::<u16>().ok());
-        let code = between("<Code>", "</Code>").unwrap_or_default();
-        let remedy = match (status, code) {
-            (_, "NoSuchBucket") => "create the bucket, or correct its name".to_owned(),
-            (Some(404), "NoSuchKey") => return (io::ErrorKind::NotFound.into(), false),
-            (Some(404), "") => "check the endpoint, and any gateway in front of the server".to_owned(),
-            (Some(416), _) => return (io::ErrorKind::UnexpectedEof.into(), false),
-            (_, "RequestTimeTooSkewed") => "correct this machine's clock".to_owned(),
-            (Some(401 | 403), _) => format!("check {KEYS}, and the permissions of that key"),
-            (Some(300..=400), _) => "check the endpoint and the region in the URL".to_owned(),
-            (Some(_), _) => "check the server's log and its free space".to_owned(),
-            (None, _) => "check the endpoint, and that the server runs".to_owned(),
-        };
-        let cause = status.map_or_else(
-            || {
-                std::iter::successors(Some(error as &dyn Error), |error| (*error).source())
-                    .last()
-                    .map(ToString::to_string)
-            },
-            |status| Some(format!("the server returned {status} {code}").trim_end().to_owned()),
-        );
-        let message = format!("{}; {remedy}", cause.unwrap_or_default());
-        let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, "…"));
-        // A 404 without an S3 error code comes from a gateway whose server is down. It says nothing about the object.
-        let is_of_gateway = (status, code) == (Some(404), "");
-        let may_pass = is_of_gateway
-            || code == "RequestTimeout"
-            || status.is_none_or(|status| matches!(status, 408 | 429 | 500..));
-        (io::Error::other(message), may_pass)
+    /// The client for new writes.
+    fn writer(&self) -> &AmazonS3 {
+        self.checksummed.get().unwrap_or(&self.store)
+    }
+
+    /// Makes all later writes carry a checksum.
+    fn use_checksums(&self) -> io::Result<()> {
+        if self.checksummed.get().is_none() {
+            let store = self.builder.clone().with_checksum_algorithm(Checksum::SHA256).build();
+            let store = store.map_err(|error| S3Failure::of(&error, &self.secrets))?;
+            self.checksummed.get_or_init(|| store);
+        }
+        Ok(())
     }
 }
 
@@ -217,7 +202,7 @@ impl Bucket for S3Bucket {
             let length = object.meta.size;
             Ok((object.bytes().await?, length))
         });
-        match read {
+        match read.map_err(io::Error::from) {
             // S3 rejects any byte range on an empty object, so treat that error at offset 0 as an empty file.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && range.start == 0 => Ok((Bytes::new(), 0)),
             read => read,
@@ -226,18 +211,24 @@ impl Bucket for S3Bucket {
 
     fn write(&self, name: &str, bytes: Bytes) -> io::Result<()> {
         let path = self.path_of(name);
-        self.send(async || self.store.put(&path, bytes.clone().into()).await).map(drop)
+        let put = || self.send(async || self.writer().put(&path, bytes.clone().into()).await).map(drop);
+        match put() {
+            Err(failure) if failure.may_need_checksum() => {
+                self.use_checksums()?;
+                Ok(put()?)
+            }
+            written => Ok(written?),
+        }
     }
 
     fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>> {
         let path = self.path_of(name);
-        let id = self.send(async || self.store.create_multipart(&path).await)?;
-        Ok(Box::new(S3Upload { bucket: self, path, id, parts: Vec::new(), is_complete: false }))
+        Ok(Box::new(S3Upload::begin(self, path)?))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.path_of(name);
-        self.send(async || self.store.delete(&path).await)
+        Ok(self.send(async || self.store.delete(&path).await)?)
     }
 }
 
@@ -247,19 +238,51 @@ impl fmt::Debug for S3Bucket {
     }
 }
 
+impl S3Upload {
+    fn begin(bucket: Arc<S3Bucket>, path: ObjectPath) -> Result<S3Upload, S3Failure> {
+        let store = bucket.writer().clone();
+        let id = bucket.send(async || store.create_multipart(&path).await)?;
+        Ok(S3Upload { bucket, path, store, id, parts: Vec::new(), bytes: 0, is_complete: false })
+    }
+
+    fn send_part(&self, index: usize, bytes: &Bytes) -> Result<PartId, S3Failure> {
+        self.bucket.send(async || self.store.put_part(&self.path, &self.id, index, bytes.clone().into()).await)
+    }
+
+    /// True if the object exists with the length of this upload. No other upload uses its name.
+    fn has_arrived(&self) -> bool {
+        let first_byte = || GetOptions::default().with_range(Some(0..1_u64));
+        let found = self.bucket.send(async || self.store.get_opts(&self.path, first_byte()).await);
+        found.is_ok_and(|object| object.meta.size == self.bytes)
+    }
+}
+
 impl MultipartUpload for S3Upload {
     fn write_part(&mut self, index: usize, bytes: Bytes) -> io::Result<()> {
-        let store = &self.bucket.store;
-        let part =
-            self.bucket.send(async || store.put_part(&self.path, &self.id, index, bytes.clone().into()).await)?;
+        let part = match self.send_part(index, &bytes) {
+            // An upload declares its checksum algorithm when it begins.
+            Err(failure) if failure.may_need_checksum() && self.parts.is_empty() => {
+                self.bucket.use_checksums()?;
+                *self = S3Upload::begin(Arc::clone(&self.bucket), self.path.clone())?;
+                self.send_part(index, &bytes)?
+            }
+            part => part?,
+        };
         self.parts.push((index, part));
+        self.bytes += bytes.len() as u64;
         Ok(())
     }
 
     fn complete(&mut self) -> io::Result<()> {
         self.parts.sort_by_key(|(index, _)| *index);
         let parts = || self.parts.iter().map(|(_, part)| part.clone()).collect();
-        self.bucket.send(async || self.bucket.store.complete_multipart(&self.path, &self.id, parts()).await)?;
+        // This request is not idempotent: if the response to a successful attempt is lost, the next attempt is refused.
+        if let Err(failure) =
+            self.bucket.send(async || self.store.complete_multipart(&self.path, &self.id, parts()).await)
+            && (failure.may_pass() || !self.has_arrived())
+        {
+            return Err(failure.into());
+        }
         self.is_complete = true;
         Ok(())
     }
@@ -267,9 +290,9 @@ impl MultipartUpload for S3Upload {
 
 impl Drop for S3Upload {
     fn drop(&mut self) {
-        let S3Upload { bucket, path, id, is_complete, .. } = self;
-        if !*is_complete && let Err(error) = bucket.runtime.block_on(bucket.store.abort_multipart(path, id)) {
-            let (error, _) = bucket.explain(&error);
+        let S3Upload { bucket, path, store, id, is_complete, .. } = self;
+        if !*is_complete && let Err(error) = bucket.runtime.block_on(store.abort_multipart(path, id)) {
+            let error = io::Error::from(S3Failure::of(&error, &bucket.secrets));
             tracing::warn!(url = bucket.url, %error, "cannot abort a multipart upload; use a bucket lifecycle rule to remove its parts");
         }
     }

@@ -109,7 +109,7 @@ impl From<BackupError> for Failure {
         let exit = match error {
             BackupError::Damaged { .. } | BackupError::Parent(_) => Exit::Damaged,
             BackupError::Directory(DirectoryError::Encrypted { .. }) => Exit::Config,
-            BackupError::Directory(_) => Exit::BadInput,
+            BackupError::Directory(_) | BackupError::Bucket { .. } => Exit::BadInput,
             BackupError::Cut | BackupError::Store { .. } => Exit::Failed,
         };
         Failure::new(exit, error)

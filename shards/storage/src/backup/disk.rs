@@ -81,7 +81,9 @@ impl Disk for BackupDisk {
     async fn remove(&self, path: &str) -> io::Result<()> {
         match &self.medium {
             Medium::Directory(_) => self.local()?.remove(path).await,
-            Medium::Bucket(bucket) => bucket.remove(&self.name_of(path)),
+            // Only the writer of a run calls this, before it creates the file. An upload replaces an object anyway, and
+            // some servers limit the writes to one name.
+            Medium::Bucket(_) => Ok(()),
         }
     }
 

@@ -11,6 +11,9 @@ pub enum BackupError {
     /// An I/O error, or a missing or wrong directory.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
+    /// A request to object storage failed, or an object is not valid. `source` names the cause and the remedy.
+    #[error("cannot {action} {url}: {source}", url = url.display())]
+    Bucket { action: &'static str, url: PathBuf, source: io::Error },
     /// A file is corrupt.
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
@@ -29,9 +32,15 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// Returns a function that wraps an I/O error with the failed action and its path. See [`DirectoryError::io`].
+    /// Returns a function that wraps an I/O error with the failed action and its path or URL. See
+    /// [`DirectoryError::io`].
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BackupError {
-        move |source| DirectoryError::io(action, path)(source).into()
+        move |source| match DirectoryError::io(action, path)(source) {
+            DirectoryError::Io { action, path, source } if is_url(&path) => {
+                BackupError::Bucket { action, url: path, source }
+            }
+            error => error.into(),
+        }
     }
 
     /// Creates the error for an unsuitable directory or backup, described by `what`. See [`DirectoryError::Unfit`].
@@ -40,14 +49,28 @@ impl BackupError {
     }
 
     /// Converts an I/O error from reading `path`, a file of a parent backup. A missing, corrupt or unreadable file
-    /// results in `BackupError::Parent`.
+    /// results in `BackupError::Parent`, and so does an object that is archived or that this node may not read.
     pub(super) fn of_parent(path: &Path, error: io::Error) -> BackupError {
-        BackupError::io("read", path)(error).damage().map_or_else(|error| error, BackupError::Parent)
+        let is_refused = is_url(path) && error.kind() == io::ErrorKind::PermissionDenied;
+        match BackupError::io("read", path)(error).damage() {
+            Ok(what) => BackupError::Parent(what),
+            Err(error) if is_refused => BackupError::Parent(error.to_string()),
+            Err(error) => error,
+        }
     }
 
     /// True if a file or directory does not exist.
     pub(super) fn is_missing(&self) -> bool {
-        matches!(self, BackupError::Directory(DirectoryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound)
+        self.io_error().is_some_and(|(_, source)| source.kind() == io::ErrorKind::NotFound)
+    }
+
+    fn io_error(&self) -> Option<(&Path, &io::Error)> {
+        let (BackupError::Directory(DirectoryError::Io { path, source, .. })
+        | BackupError::Bucket { url: path, source, .. }) = self
+        else {
+            return None;
+        };
+        Some((path, source))
     }
 
     /// If this error means that a file is missing, corrupt or unreadable from its disk, returns a description of that
@@ -56,7 +79,7 @@ impl BackupError {
     /// # Errors
     /// Returns any other error unchanged.
     pub(super) fn damage(self) -> Result<String, BackupError> {
-        let BackupError::Directory(DirectoryError::Io { path, source, .. }) = &self else { return Err(self) };
+        let Some((path, source)) = self.io_error() else { return Err(self) };
         match source.kind() {
             io::ErrorKind::NotFound => Ok(format!("{} is missing", path.display())),
             io::ErrorKind::InvalidData => Ok(format!("{}: {source}", path.display())),
@@ -76,4 +99,9 @@ impl BackupError {
     pub(super) fn damaged(path: &Path, what: impl Into<String>) -> BackupError {
         BackupError::Damaged { path: path.to_owned(), what: what.into() }
     }
+}
+
+fn is_url(path: &Path) -> bool {
+    let scheme = path.to_str().and_then(|path| path.split_once("://")).map(|(scheme, _)| scheme);
+    scheme.is_some_and(|scheme| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()))
 }
