@@ -116,6 +116,14 @@ impl<'a> Source<'a> {
             .filter(|wound| wound.from < wound.to)
             .any(|wound| (wound.from >> shift..=wound.to >> shift).contains(&vnode))
     }
+
+    /// The tokens of the single objects in `vnode` that were unreadable when the backup was made.
+    fn lost_objects(&self, vnode: VNode) -> BTreeSet<u128> {
+        let shift = 128 - u32::from(self.manifest.vnode_bits);
+        let wounds = self.manifest.shards.iter().flat_map(|part| part.wounds.iter());
+        let objects = wounds.filter(|wound| wound.from == wound.to && wound.from >> shift == u128::from(vnode.0));
+        objects.map(|wound| wound.from).collect()
+    }
 }
 
 /// Determines which keys may be missing from a set of backups. The newest hash ring in their manifests defines which
@@ -169,9 +177,18 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
                 };
                 let missing: Vec<&NodeId> = replicas.iter().filter(is_absent).collect();
                 absent.extend(missing.iter().map(|node| **node));
+                let mut lacking: BTreeMap<u128, Vec<NodeId>> = BTreeMap::new();
+                for node in &replicas {
+                    let backups = by_node.get(node).into_iter().flatten().filter(|source| holds(source));
+                    let lost = backups.map(|source| source.lost_objects(*vnode)).reduce(|one, other| &one & &other);
+                    lost.into_iter().flatten().for_each(|token| lacking.entry(token).or_default().push(*node));
+                }
+                let lacking = lacking.into_values().max_by_key(Vec::len).unwrap_or_default();
                 // An acknowledged write is on at least W replicas. It can be missing only if W or more replicas have no
-                // backup.
-                usize::from(keyspace.write) <= missing.len()
+                // backup of it.
+                let is_missing = usize::from(keyspace.write) <= missing.len() + lacking.len();
+                absent.extend(lacking.into_iter().filter(|_| is_missing));
+                is_missing
             };
             vnodes.filter(is_missing).count()
         });
@@ -232,6 +249,8 @@ impl Coverage {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use rondo_storage::backup::ShardPart;
+    use rondo_storage::{Lsn, Wound, WoundCause};
 
     /// Builds a backup manifest of `node` for tests. `members` lists the cluster's node names, separated by spaces.
     /// Virtual nodes are assigned to them round-robin.
@@ -263,6 +282,20 @@ pub(crate) mod tests {
             assert_eq!(judge(&row[1..]).is_whole(), Some(copies > 1), "of a quorum one is in any 2 backups");
             assert_eq!(judge(&row[1..]).absent, BTreeSet::from(["a".to_owned()]));
         }
+    }
+
+    #[test]
+    fn an_unreadable_object_is_missing_if_a_quorum_of_backups_lacks_it() {
+        let without = |node: &str, members: &str, copies: u8, token: u128| {
+            let (cause, what) = (WoundCause::StoreRot, String::new());
+            let wound = Wound { from: token, to: token, upto: Lsn(1), keys: Some(1), cause, what, found_at_unix: 0 };
+            let shards = vec![ShardPart { wounds: vec![wound].into(), ..ShardPart::default() }];
+            BackupManifest { shards, ..backup(node, 1, members, copies) }
+        };
+        assert_eq!(judge([&without("a", "a", 1, 7)]).is_whole(), Some(false));
+        let of_three = |tokens: [u128; 3]| [0, 1, 2].map(|at| without(["a", "b", "c"][at], "a b c", 3, tokens[at]));
+        assert_eq!(judge(&of_three([7, 8, 9])), Coverage::default());
+        assert_eq!(judge(&of_three([7, 7, 9])).is_whole(), Some(false));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::reader::ChainReader;
 use super::repository::Repository;
 use crate::disk::Wrapped;
 use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_SAMPLE_BYTES};
-use crate::runs::{Run, RunName, Source, Tokens};
+use crate::runs::{RunName, Source, Tokens};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -115,8 +115,9 @@ impl Chain {
         let mut runs = Vec::new();
         for link in &self.links {
             let (disk, directory) = (self.disk_of(link), self.repository.backup_path(&link.id));
-            for file in &link.shards[usize::from(shard)].runs {
-                let run = Run::open(&disk, &file.name, RunName::at(runs.len() as u32 + 1));
+            let part = &link.shards[usize::from(shard)];
+            for (index, file) in part.runs.iter().enumerate() {
+                let run = disk.open_run(part, index, RunName::at(runs.len() as u32 + 1));
                 let run = run.map_err(|error| BackupError::of_parent(&directory.join(&file.name), error))?;
                 runs.push(Source { run: Arc::new(run), tokens: vec![Tokens { from: file.from, to: file.to }] });
             }

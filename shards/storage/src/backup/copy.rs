@@ -202,11 +202,8 @@ impl<D: RunDisk> Files<'_, D> {
 
     fn finish(&mut self) -> Result<(), BackupError> {
         let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
-        // Each file's footer stores `since`, the store's last LSN before the file was added. If the previous file is
-        // lost, this tells which LSNs it covered.
-        let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
         writer
-            .finish(Lsn(since), Lsn(self.part.upto))
+            .finish(Lsn(self.part.since(self.done.len())), Lsn(self.part.upto))
             .and_then(|written| written.close())
             .map_err(BackupError::io("write", &self.to.path.join(&file.name)))?;
         (self.to.on_file)(&mut file)?;

@@ -2,9 +2,12 @@
 //! directory and in a bucket.
 
 use super::bucket::ObjectFile;
+use super::manifest::ShardPart;
 use super::medium::Medium;
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, Disk, DiskFile, StdDisk, StdFile};
+use crate::record::Lsn;
+use crate::runs::{Run, RunName};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,6 +38,19 @@ impl BackupDisk {
     /// then need not download the file to compute them. Returns `None` if the file was not uploaded.
     pub(super) fn take_checksum(&self, name: &str) -> Option<(u64, u32)> {
         self.uploaded.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
+    }
+
+    /// Opens file number `index` of `part`, as the run `name`.
+    ///
+    /// # Errors
+    /// `InvalidData` if the file is damaged, or is an intact run that differs from the one in the manifest.
+    pub(super) fn open_run(&self, part: &ShardPart, index: usize, name: RunName) -> io::Result<Run<BackupDisk>> {
+        let run = Run::open(self, &part.runs[index].name, name)?;
+        let found = (run.footer().since, run.footer().upto, run.stretches().first().map(|first| first.token));
+        if found != (Lsn(part.since(index)), Lsn(part.upto), Some(part.runs[index].from)) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the file belongs to another backup or shard"));
+        }
+        Ok(run)
     }
 
     /// The path of `file` relative to the root of the repository.

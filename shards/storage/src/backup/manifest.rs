@@ -139,6 +139,14 @@ pub struct RunFile {
     pub to: u128,
 }
 
+impl ShardPart {
+    /// The `since` in the footer of file number `index`: the store's last LSN before the file was added. If the previous
+    /// file is lost, this tells which LSNs it covered.
+    pub(super) fn since(&self, index: usize) -> u64 {
+        if index == 0 { self.after } else { self.upto }
+    }
+}
+
 impl RunFile {
     /// Returns the name of a backup's run file, given the shard and the file's index `place` within that shard.
     pub(super) fn name(shard: u16, place: usize) -> String {

@@ -31,7 +31,7 @@ pub fn place(
     lineage: u64,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Losses, BackupError> {
-    let mut is_damaged = false;
+    let (mut reader, mut is_damaged) = (chain.read()?, false);
     for (at, part) in chain.newest().shards.iter().enumerate() {
         let (store, mut number) = (directory.shard_path(part.shard).join(STORE_DIR), 0);
         fs::create_dir_all(&store).map_err(BackupError::io("create", &store))?;
@@ -41,6 +41,10 @@ pub fn place(
             runs.iter().zip(areas_of(runs, position)).map(move |(run, area)| (source, run, area))
         }) {
             number += 1;
+            if reader.is_unusable(&chain.repository.backup_path(source).join(&run.name)) {
+                is_damaged = true;
+                continue;
+            }
             let name = RunName { area, number, shared: None };
             let to = store.join(name.to_string());
             let mut copy = File::create(&to).map_err(BackupError::io("create", &to))?;
@@ -55,15 +59,16 @@ pub fn place(
                     is_damaged |= found != (run.bytes, run.crc32c);
                 }
                 Err(error) => {
-                    error.damage()?;
+                    let what = error.damage()?;
                     fs::remove_file(&to).map_err(BackupError::io("remove", &to))?;
+                    let (tokens, upto) = ((run.from, run.to), Lsn(part.upto));
+                    reader.lose(at, Wound::of_store(tokens, upto, Some(run.records), &what, unix_seconds()));
                     is_damaged = true;
                 }
             }
         }
         sync_directory(&store)?;
     }
-    let mut reader = chain.read()?;
     // If a file is damaged, read the whole backup chain, so that the reader finds exactly which ranges are lost.
     while is_damaged && reader.next_entry()?.is_some() {}
     let hlc_bound = chain.newest().shards.iter().map(|part| part.hlc_bound).max().unwrap_or(0);

@@ -10,13 +10,14 @@ use super::error::BackupError;
 use super::medium::Medium;
 use crate::limits::{BUCKET_AHEAD_BYTES, SCAN_AHEAD_BYTES};
 use crate::record::Lsn;
-use crate::runs::{Merged, Run, RunName, Source, Tokens, shard_of};
+use crate::runs::{Merged, RunName, Source, Tokens, shard_of};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{ScanEntry, split_stored_key};
 use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// An iterator over the records of a backup chain (a full backup and its increments).
@@ -26,6 +27,8 @@ pub struct ChainReader {
     merged: Merged<BackupDisk>,
     /// The paths of the sorted files that are being merged, indexed by file number.
     files: Vec<PathBuf>,
+    /// The paths of the files that are missing, cannot be opened, or belong to another backup.
+    unusable: BTreeSet<PathBuf>,
     vnode_bits: u8,
     /// For each shard, the token ranges with lost data. Some were already lost when the newest backup was made; others
     /// are damaged in the backup files.
@@ -63,20 +66,22 @@ impl ChainReader {
     pub(super) fn open(chain: &Chain) -> Result<ChainReader, BackupError> {
         let newest = chain.newest();
         let (mut runs, mut files, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut unusable = BTreeSet::new();
         for manifest in chain.links() {
             let (disk, directory) = (chain.disk_of(manifest), chain.repository.backup_path(&manifest.id));
             for (shard, part) in manifest.shards.iter().enumerate() {
-                for file in &part.runs {
+                for (index, file) in part.runs.iter().enumerate() {
                     let (path, number) = (directory.join(&file.name), files.len() as u32);
                     let (name, tokens) =
                         (RunName { number, ..RunName::at(1) }, Tokens { from: file.from, to: file.to });
-                    match Run::open(&disk, &file.name, name) {
+                    match disk.open_run(part, index, name) {
                         Ok(run) => runs.push(Source { run: Arc::new(run), tokens: vec![tokens] }),
                         Err(error) => {
                             let what = BackupError::io("open", &path)(error).damage()?;
                             let (tokens, keys) = ((file.from, file.to), Some(file.records));
                             let wound = Wound::of_store(tokens, Lsn(part.upto), keys, &what, unix_seconds());
                             missing.push((shard, wound));
+                            unusable.insert(path.clone());
                         }
                     }
                     files.push(path);
@@ -95,7 +100,7 @@ impl ChainReader {
             }
         };
         let merged = Merged::new(runs, ahead_bytes);
-        let mut reader = ChainReader { path, merged, files, vnode_bits, wounds, losses: Losses::default() };
+        let mut reader = ChainReader { path, merged, files, unusable, vnode_bits, wounds, losses: Losses::default() };
         missing.into_iter().for_each(|(shard, wound)| reader.lose(shard, wound));
         Ok(reader)
     }
@@ -111,7 +116,12 @@ impl ChainReader {
         &self.wounds
     }
 
-    fn lose(&mut self, shard: usize, wound: Wound) {
+    /// True if the reader has counted all of the file at `path` as lost.
+    pub(super) fn is_unusable(&self, path: &Path) -> bool {
+        self.unusable.contains(path)
+    }
+
+    pub(super) fn lose(&mut self, shard: usize, wound: Wound) {
         self.losses.records += wound.keys.unwrap_or(0);
         self.losses.wounds.add(wound.clone());
         self.wounds[shard].add(wound);
