@@ -4,14 +4,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use rondo_storage::backup::{BackupError, BackupManifest, Listed, Repository};
+use rondo_storage::backup::{BackupManifest, Listed};
 use serde_json::{Value, json};
 
 use crate::jobs::coverage::{Coverage, judge};
-
-/// An alias that users can give instead of a backup's name. It selects the newest cluster backup that includes all
-/// keyspaces and misses no keys.
-const LATEST: &str = "latest";
 
 /// A backup of the whole cluster, made up of one backup per member. Only the member backups found in one repository (a
 /// directory or bucket) are listed.
@@ -22,7 +18,11 @@ pub(crate) struct CommonBackup {
     pub(crate) keyspace: Option<String>,
     pub(crate) ids: Vec<String>,
     /// The IDs of the member backups that cannot be restored in full; a subset of `ids`.
-    broken: Vec<String>,
+    pub(super) broken: Vec<String>,
+    /// True if a member could not read some of its data when it made its backup.
+    pub(super) has_losses: bool,
+    /// The highest [order](BackupManifest::order) of the member backups.
+    pub(super) order: u64,
     /// Describes which keys may be missing from the cluster backup, counting only its intact member backups.
     pub(crate) coverage: Coverage,
 }
@@ -31,7 +31,11 @@ impl CommonBackup {
     /// Groups the members' `backups` into the cluster backups that they belong to, and returns those oldest first.
     pub(crate) fn among(backups: &[Listed]) -> Vec<CommonBackup> {
         let mut named: BTreeMap<&str, BTreeMap<&str, (&Listed, &BackupManifest)>> = BTreeMap::new();
-        for (listed, manifest) in backups.iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?))) {
+        let mut backups: Vec<&Listed> = backups.iter().collect();
+        backups.sort_by_key(|listed| listed.order());
+        for (listed, manifest) in
+            backups.into_iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?)))
+        {
             if let Some(name) = manifest.cover.as_ref().and_then(|cover| cover.common.as_deref()) {
                 // Keep only each member's newest backup with this name. A member has several if the topology changed
                 // during the cluster backup, so that it had to add an incremental one.
@@ -45,28 +49,14 @@ impl CommonBackup {
                 keyspace: parts.values().find_map(|(_, manifest)| manifest.keyspace.clone()),
                 ids: listed().map(|part| part.id.clone()).collect(),
                 broken: listed().filter(|part| part.usable().is_none()).map(|part| part.id.clone()).collect(),
+                has_losses: parts.values().any(|(_, manifest)| !manifest.losses().is_empty()),
+                order: listed().map(Listed::order).max().unwrap_or(0),
                 coverage: judge(listed().filter_map(Listed::usable)),
             }
         };
-        named.into_iter().map(common).collect()
-    }
-
-    /// Finds the cluster backup called `name`, which may be the alias `latest`. Returns `None` if `name` is the ID of a
-    /// single node's backup, or is unknown. Fails if no backup qualifies as `latest`.
-    pub(crate) fn find(repository: &Repository, name: &str) -> Result<Option<CommonBackup>, BackupError> {
-        if repository.has(name)? {
-            return Ok(None);
-        }
-        let mut all = CommonBackup::among(&repository.list()?.backups).into_iter();
-        if name != LATEST {
-            return Ok(all.find(|common| common.name == name));
-        }
-        let latest = all.rfind(|common| common.keyspace.is_none() && common.holds_all_keys());
-        let place = repository.path().display();
-        let remedy = "`rondo backup list` lists the backups; encrypted backups need --cluster-key-file";
-        let none =
-            || BackupError::unfit(format!("no backup of the whole cluster in {place} holds every key; {remedy}"));
-        latest.map(Some).ok_or_else(none)
+        let mut commons: Vec<CommonBackup> = named.into_iter().map(common).collect();
+        commons.sort_by_key(|common| common.order);
+        commons
     }
 
     /// True if this cluster backup is undamaged and complete: every member's backup is intact, and no keys are missing.

@@ -2,6 +2,7 @@
 //!
 //! `rondo_storage::backup` has the format, and [`crate::jobs`] makes the backups.
 
+mod choice;
 mod common;
 mod directory;
 mod location;
@@ -11,6 +12,7 @@ mod s3;
 mod s3_failure;
 pub(crate) mod schedule;
 
+pub(crate) use choice::{ChosenBackup, find_backup, vanished};
 pub(crate) use common::CommonBackup;
 pub(crate) use location::Location;
 pub(crate) use record::{BackupRecord, RecordFile, age_json, age_line};

@@ -99,10 +99,10 @@ fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
 /// the newest usable one, and the newest usable one without data loss. Single-keyspace backups are considered
 /// separately, with up to three per member and keyspace.
 fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
-    let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
+    let cover = readable(backups).max_by_key(|manifest| manifest.order()).and_then(|manifest| manifest.cover.as_ref());
     let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));
     let mut newest = BTreeMap::new();
-    for listed in backups {
+    for listed in in_order(backups) {
         let Some(manifest) = listed.manifest.as_ref().ok().filter(|manifest| is_member(&manifest.node)) else {
             continue;
         };
@@ -130,6 +130,13 @@ fn with_parents<'a>(backups: &'a [Listed], mut open: Vec<&'a str>) -> BTreeSet<&
         }
     }
     kept
+}
+
+/// The backups in the order in which they were made.
+fn in_order(backups: &[Listed]) -> Vec<&Listed> {
+    let mut sorted: Vec<&Listed> = backups.iter().collect();
+    sorted.sort_by_key(|listed| listed.order());
+    sorted
 }
 
 fn readable(backups: &[Listed]) -> impl Iterator<Item = &BackupManifest> {

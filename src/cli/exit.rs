@@ -107,7 +107,7 @@ impl From<DirectoryError> for Failure {
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Failure {
         let exit = match error {
-            BackupError::Damaged { .. } | BackupError::Parent(_) => Exit::Damaged,
+            BackupError::Damaged { .. } | BackupError::Parent(_) | BackupError::Undecided(_) => Exit::Damaged,
             BackupError::Directory(DirectoryError::Encrypted { .. }) => Exit::Config,
             BackupError::Directory(_) | BackupError::Bucket { .. } => Exit::BadInput,
             BackupError::Cut | BackupError::Store { .. } => Exit::Failed,

@@ -14,7 +14,7 @@ use rondo_shards::{JobStart, Node};
 use rondo_storage::Keyring;
 use rondo_storage::backup::{
     BackupCoverage, BackupError, BackupManifest, Chain, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot,
-    backup_id, copy_shard,
+    backup_id, copy_shard, millis_of,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -56,6 +56,7 @@ pub(super) struct Plan {
     /// The manifest of the new backup. It does not list the backup's files yet.
     pub(super) manifest: BackupManifest,
     lineages: Vec<u64>,
+    disk: u64,
     data: PathBuf,
     keyring: Keyring,
     /// The name of the cluster backup that this backup is part of.
@@ -103,7 +104,8 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
         shards: Vec::new(),
         cover: None,
     };
-    let plan = Plan { order, manifest, lineages, data, keyring, common };
+    let disk = lifecycle.with_node(Node::disk_id).ok_or(NotBegun::NotServing)?;
+    let plan = Plan { order, manifest, lineages, disk, data, keyring, common };
     if let Location::Directory(_) = plan.order.to {
         let repository = plan.open(Arc::default()).map_err(NotBegun::bad)?;
         plan.next_in(&repository).check_named_parent().map_err(NotBegun::bad)?;
@@ -143,7 +145,13 @@ impl Plan {
     }
 
     fn next_in<'a>(&'a self, repository: &'a Repository) -> NextBackup<'a> {
-        NextBackup { repository, order: &self.order, manifest: &self.manifest, lineages: &self.lineages }
+        NextBackup {
+            repository,
+            order: &self.order,
+            manifest: &self.manifest,
+            lineages: &self.lineages,
+            disk: self.disk,
+        }
     }
 }
 
@@ -163,8 +171,11 @@ fn make(
             (BackupManifest { id: backup_id(unix_millis(), &plan.manifest.node), ..plan.manifest.clone() }, None)
         }
     };
+    // The coordinator's clock counts too, because members with separate directories do not see each other's heads.
+    let now = unix_millis().max(plan.common.as_deref().and_then(millis_of).unwrap_or(0));
+    let head = repository.next_head(&manifest.node, plan.disk, now)?;
     let partial = repository.begin(&manifest.id, &manifest.node)?;
-    let copied = look(lifecycle, plan, &mut manifest, job).and_then(|stores| {
+    let copied = look(lifecycle, plan, &mut manifest, head.order, job).and_then(|stores| {
         manifest.shards = stores.iter().map(|(start, _)| empty_part(start, parents)).collect();
         partial.make_resumable(&manifest);
         copy(&manifest, parents, &partial, stores, job)
@@ -176,7 +187,9 @@ fn make(
             return Err(error);
         }
     }
-    partial.finish(&manifest).map(|path| describe(&manifest, base, &path))
+    let path = partial.finish(&manifest)?;
+    repository.write_head(head, &manifest)?;
+    Ok(describe(&manifest, base, &path))
 }
 
 fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
@@ -216,6 +229,7 @@ fn look(
     lifecycle: &Lifecycle,
     plan: &Plan,
     manifest: &mut BackupManifest,
+    order: u64,
     job: &Job,
 ) -> Result<Vec<Store>, BackupError> {
     let view = || lifecycle.with_node(|node| node.status().view).ok_or(BackupError::Cut);
@@ -235,7 +249,8 @@ fn look(
             let rules = after.keyspaces.iter().map(rule);
             manifest.keyspaces = rules.map(|(name, policy)| KeyspaceRule { name, policy }).collect();
             let settings = Some(STANDARD.encode(settings_of(topology, &plan.order).encode()));
-            manifest.cover = Some(BackupCoverage { settings, ..cover_of(&after, plan.common.clone()) });
+            let (order, disk) = (Some(order), Some(plan.disk));
+            manifest.cover = Some(BackupCoverage { settings, order, disk, ..cover_of(&after, plan.common.clone()) });
             return Ok(stores);
         }
     }

@@ -19,6 +19,8 @@ pub(super) struct NextBackup<'a> {
     pub(super) order: &'a BackupOrder,
     pub(super) manifest: &'a BackupManifest,
     pub(super) lineages: &'a [u64],
+    /// The ID of the node's data directory.
+    pub(super) disk: u64,
 }
 
 impl NextBackup<'_> {
@@ -33,8 +35,8 @@ impl NextBackup<'_> {
         if let Some(id) = &self.order.parent {
             return self.examine(id)?.map(|chain| Base::Increment(Box::new(chain))).map_err(|why| refusal(id, &why));
         }
-        let BackupManifest { node, keyspace, .. } = self.manifest;
-        let Some(newest) = self.repository.newest(node, keyspace.as_deref())? else { return Ok(Base::Full(None)) };
+        let BackupManifest { id, node, keyspace, .. } = self.manifest;
+        let Some(newest) = self.repository.newest(node, keyspace.as_deref(), id)? else { return Ok(Base::Full(None)) };
         let full = |why: &str| Ok(Base::Full((!self.order.full).then(|| format!("{}: {why}", newest.id))));
         match &newest.manifest {
             Err(error) => return full(&error.to_string()),
@@ -46,12 +48,23 @@ impl NextBackup<'_> {
                      disk or a new member",
                 );
             }
+            Ok(parent) if self.is_of_other_directory(parent) => {
+                return full(
+                    &self.why_unfit(parent).unwrap_or_else(|| "the data directory was copied since".to_owned()),
+                );
+            }
             Ok(_) => {}
         }
         if Chain::resolve(self.repository, &newest.id).is_ok_and(|chain| self.wants_full_after(&chain)) {
             return Ok(Base::Full(None));
         }
         self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
+    }
+
+    /// True if `parent` was made of another copy of the data directory. Chains of two copies stay apart, so that the
+    /// backups of either can be removed.
+    fn is_of_other_directory(&self, parent: &BackupManifest) -> bool {
+        parent.cover.as_ref().and_then(|cover| cover.disk).is_some_and(|disk| disk != self.disk)
     }
 
     /// True if the next backup should be full instead of incremental on top of `chain`. That is the case if a full
@@ -86,8 +99,10 @@ impl NextBackup<'_> {
             return Some("it is incomplete: objects were unreadable when it was made".to_owned());
         }
         let is_renumbered = !parent.shards.iter().map(|part| part.lineage).eq(self.lineages.iter().copied());
-        (is_renumbered || parent.vnode_bits != next.vnode_bits)
-            .then(|| "the node's shards were rebuilt since, and their records were renumbered".to_owned())
+        if is_renumbered || parent.vnode_bits != next.vnode_bits {
+            return Some("the node's shards were rebuilt since, and their records were renumbered".to_owned());
+        }
+        None
     }
 }
 

@@ -55,6 +55,8 @@ pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCove
         has_filled_keys: true,
         is_unfinished: false,
         settings: None,
+        order: None,
+        disk: None,
         common,
         epoch: view.epoch,
         members: view.ring.nodes().iter().map(member).collect(),

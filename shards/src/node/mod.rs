@@ -88,6 +88,7 @@ pub struct Node {
     pub(crate) cores: Vec<Option<usize>>,
     pub(crate) watches: Vec<Arc<ShardWatch>>,
     lineages: Vec<u64>,
+    disk_id: u64,
     pub(crate) mesh: Mesh,
     /// Duplicate descriptors of the node's listening sockets. [`Node::drain`] uses them to shut the sockets down, so
     /// that the first shard stops accepting connections.
@@ -198,6 +199,7 @@ impl Node {
             redis_listen,
             cores: (0..shards).map(|shard| boot::core_of(&config, shard)).collect(),
             lineages: open.iter().map(|shard| shard.recovered.manifest.lineage).collect(),
+            disk_id: durable_state.disk,
             watches: (0..shards).map(|_| Arc::new(ShardWatch::new(local.clock.instant()))).collect(),
             mesh,
             listeners: duplicates.map_err(StartError::Thread)?,
@@ -249,6 +251,11 @@ impl Node {
     /// lineage stays the same, its later log records have higher sequence numbers.
     pub fn lineages(&self) -> &[u64] {
         &self.lineages
+    }
+
+    /// The ID of the data directory. It stays the same across crashes, and differs in a copy of the directory.
+    pub fn disk_id(&self) -> u64 {
+        self.disk_id
     }
 
     /// The data directory, with symbolic links resolved.

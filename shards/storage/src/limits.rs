@@ -187,8 +187,9 @@ pub const BUCKET_PART_BYTES: usize = 5 << 20;
 /// The total size of the read-ahead buffers, in bytes, when a backup chain is restored from object storage. It is large
 /// because each read is a separate request.
 pub const BUCKET_AHEAD_BYTES: usize = 64 << 20;
-/// The number of threads that read backup manifests in parallel for a listing.
-pub const BACKUP_READERS: usize = 8;
+/// The number of concurrent requests with which a listing or a chain of backups is read. Object storage answers each
+/// after some tens of milliseconds.
+pub const BACKUP_READERS: usize = 16;
 /// The maximum number of bytes of earlier backups that are verified before an incremental backup builds on them. If
 /// those backups are larger, only a sample of their files is verified, a different one each time.
 pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;

@@ -42,6 +42,8 @@ fn cover() -> BackupCoverage {
         has_filled_keys: true,
         is_unfinished: false,
         settings: None,
+        order: None,
+        disk: None,
         common: Some(common_name(0)),
         epoch: 7,
         members: vec![member],
@@ -329,7 +331,10 @@ fn a_listing_names_missing_parents_and_files_and_needs_no_mark() {
     repository.remove(&full.id).expect("writable");
     assert_eq!(problems(&repository), [Some(format!("its parent backup {} is missing", full.id))]);
     let repository = Repository::create(repository.medium().clone(), &keyring(), CLUSTER).expect("it is marked again");
-    assert_eq!(repository.newest("n1", None).expect("readable").map(|listed| listed.id), Some(increment.id));
+    assert_eq!(
+        repository.newest("n1", None, &backup_id(u32::MAX.into(), "n1")).expect("readable").map(|listed| listed.id),
+        Some(increment.id)
+    );
 }
 
 #[test]
@@ -358,7 +363,11 @@ fn a_backup_to_a_bucket_that_fails_at_any_request_is_resumed_and_holds_the_store
         bucket.fail_after_writes(Some(requests));
         let interrupted = node.try_backup(&[]);
         bucket.fail_after_writes(None);
-        let newest = node.repository.newest("n1", None).expect("readable").expect("there is one");
+        let newest = node
+            .repository
+            .newest("n1", None, &backup_id(u32::MAX.into(), "n1"))
+            .expect("readable")
+            .expect("there is one");
         let is_resumed = newest.usable().is_none();
         assert!(!is_resumed || interrupted.is_err());
         if is_resumed {

@@ -7,8 +7,10 @@ use rondo_storage::DirectoryError;
 use rondo_storage::backup::{BackupError, BackupManifest, Listed, Listing, Repository, Verified, verify_backup};
 use serde_json::{Value, json};
 
-use crate::backups::CommonBackup;
+use crate::backups::{CommonBackup, find_backup, vanished};
 use crate::cli::{Exit, Failure, Outcome, Table, bar_of, show};
+
+const MISSING: &str = "MISSING; it was finished, and is part of the last backup of the cluster";
 
 pub(super) fn list(repository: &Repository, is_json: bool) -> Outcome {
     let listing = readable_listing(repository)?;
@@ -16,7 +18,9 @@ pub(super) fn list(repository: &Repository, is_json: bool) -> Outcome {
     let cluster = repository.cluster_id().or_else(newest_cluster).map(|id| format!("{id:032x}"));
     let backups: Vec<Value> = listing.backups.iter().map(listed_json).collect();
     let common = CommonBackup::among(&listing.backups);
+    let missing = vanished(&listing);
     let object = json!({
+        "missing": missing,
         "cluster": cluster, "backups": backups, "partial": listing.partial, "foreign": listing.foreign,
         "common": common.iter().map(CommonBackup::to_json).collect::<Vec<_>>(),
     });
@@ -30,6 +34,7 @@ pub(super) fn list(repository: &Repository, is_json: bool) -> Outcome {
         }
         writeln!(out, "{table}")?;
         common.iter().try_for_each(|common| common.print(out))?;
+        missing.iter().try_for_each(|id| writeln!(out, "{id}: {MISSING}"))?;
         for partial in &listing.partial {
             writeln!(out, "{partial}: in progress or unfinished (the node's next backup removes it)")?;
         }
@@ -41,12 +46,14 @@ pub(super) fn list(repository: &Repository, is_json: bool) -> Outcome {
     let retired = under_former_keys(&listing.backups);
     let is_sound =
         |listed: &Listed| listed.manifest.is_ok() && listed.problem.is_none() || retired.contains(&*listed.id);
-    Ok(if listing.backups.iter().all(is_sound) { Exit::Done } else { Exit::Damaged })
+    Ok(if listing.backups.iter().all(is_sound) && missing.is_empty() { Exit::Done } else { Exit::Damaged })
 }
 
 pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -> Outcome {
-    let mut backups = readable_listing(repository)?.backups;
-    let wanted = id.map(|id| CommonBackup::find(repository, id)).transpose()?.flatten();
+    let listing = readable_listing(repository)?;
+    let missing: Vec<String> = vanished(&listing).into_iter().filter(|_| id.is_none()).map(str::to_owned).collect();
+    let mut backups = listing.backups;
+    let wanted = id.map(|id| find_backup(repository, id)).transpose()?.flatten().map(|chosen| chosen.common);
     let retired: Vec<String> =
         under_former_keys(&backups).into_iter().filter(|_| id.is_none()).map(str::to_owned).collect();
     let ids = match (&wanted, id) {
@@ -61,7 +68,7 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
         ids.iter().map(|id| verify_backup(repository, id, &mut |bytes| bar.inc(bytes))).collect();
     bar.finish_and_clear();
     inherit_damage(&mut backups, &mut verified);
-    let is_sound = verified.iter().all(Verified::is_sound);
+    let is_sound = verified.iter().all(Verified::is_sound) && missing.is_empty();
     let json = |one: &Verified| {
         let mut object = json!(one);
         object["sound"] = one.is_sound().into();
@@ -73,12 +80,14 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
     common.retain(|common| id.is_none() || wanted.as_ref().is_some_and(|wanted| wanted.name == common.name));
     let object = json!({
         "sound": is_sound, "backups": verified.iter().map(json).collect::<Vec<_>>(), "unverified": retired,
+        "missing": missing,
         "common": common.iter().map(CommonBackup::to_json).collect::<Vec<_>>(),
     });
     show(is_json, &object, |out| {
         retired
             .iter()
             .try_for_each(|id| writeln!(out, "{id}: not verified; it is encrypted under another cluster key"))?;
+        missing.iter().try_for_each(|id| writeln!(out, "{id}: {MISSING}"))?;
         for one in &verified {
             let state = if one.is_sound() { "intact" } else { "DAMAGED" };
             writeln!(out, "{}: {state}; {} records, {}", one.id, one.records, HumanBytes(one.bytes))?;

@@ -24,7 +24,7 @@ use super::http_client::AdminAddress;
 use super::target::{Target, node_addresses};
 use super::text::parse_address;
 use super::{admin_port, eprint_line};
-use crate::backups::CommonBackup;
+use crate::backups::{ChosenBackup, find_backup};
 use merged::Selection;
 use settings::{Destination, Settings, restore_keyspace};
 
@@ -175,9 +175,13 @@ fn allow_many_files() {
 /// backup. Skips a member's backup if it is unusable, because other replicas may have its keys.
 fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
     let repository = Repository::open(location_of(place)?.open()?, keyring)?;
-    let common = CommonBackup::find(&repository, id)?;
-    if let Some(common) = common.as_ref().filter(|common| common.name != id) {
+    let chosen = find_backup(&repository, id)?;
+    if let Some(ChosenBackup { common, passed_over }) = chosen.as_ref().filter(|chosen| chosen.common.name != id) {
         eprint_line(format!("rondo: {id} is {}", common.name));
+        if let Some(last) = passed_over.last() {
+            let count = passed_over.len();
+            eprint_line(format!("rondo: {count} later backups, up to {last}, are not used: they lack some members"));
+        }
     }
     let resolve = |id: &String| match Chain::resolve(&repository, id)? {
         chain if chain.newest().is_unfinished() => {
@@ -185,7 +189,7 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
         }
         chain => Ok(chain),
     };
-    let ids = common.map_or_else(|| vec![id.to_owned()], |common| common.ids);
+    let ids = chosen.map_or_else(|| vec![id.to_owned()], |chosen| chosen.common.ids);
     let (mut chains, mut errors) = (Vec::new(), Vec::new());
     ids.iter().for_each(|id| resolve(id).map_or_else(|error| errors.push(error), |chain| chains.push(chain)));
     if chains.is_empty() {

@@ -17,6 +17,9 @@ pub enum BackupError {
     /// A file is corrupt.
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
+    /// It is uncertain which backup is the newest good one. Nothing was restored; the user has to name one.
+    #[error("{0}")]
+    Undecided(String),
     /// The backup was interrupted, because the job was cancelled or the node is stopping.
     #[error(
         "the backup did not complete: it was cancelled, the node stopped, or the storage engine failed and was reopened"

@@ -1,6 +1,7 @@
 //! The manifest, which describes the content of a backup.
 
 use super::bucket::ListedFile;
+use super::name::millis_of;
 use crate::checked_json::{CheckedJson, Fault};
 use crate::wounds::{Wound, WoundCause, Wounds};
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,13 @@ pub struct BackupCoverage {
     /// The cluster's keyspaces, users and certificate authorities, base64-encoded. This crate does not parse them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<String>,
+    /// See [`BackupManifest::order`]. `None` in backups made by version 0.2.0 or earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<u64>,
+    /// The ID of the node's data directory; a copy of a directory has another one. `None` in backups made by version
+    /// 0.2.0 or earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<u64>,
 }
 
 /// A member of a cluster.
@@ -157,6 +165,12 @@ impl RunFile {
 impl BackupManifest {
     pub fn cluster_id(&self) -> Option<u128> {
         u128::from_str_radix(&self.cluster, 16).ok()
+    }
+
+    /// The position of the backup among those of its repository: a later backup has a higher one, even if a clock was
+    /// wrong. While all clocks are right, it is the start time in milliseconds since 1970.
+    pub fn order(&self) -> u64 {
+        self.cover.as_ref().and_then(|cover| cover.order).or_else(|| millis_of(&self.id)).unwrap_or(0)
     }
 
     /// The run files of all shards.

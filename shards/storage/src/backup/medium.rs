@@ -5,8 +5,9 @@ use super::error::BackupError;
 use super::manifest::MANIFEST;
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, RawFile, Wrapped, wrapped_file};
+use crate::error::sync_directory;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -87,6 +88,21 @@ impl Medium {
             }
             (bytes, crc) = (bytes + read as u64, rondo_checksum::crc32c_append(crc, &buffer[..read]));
             on_piece(&buffer[..read])?;
+        }
+    }
+
+    /// Atomically and durably creates or replaces the plain file `name` in the root.
+    pub(super) fn replace(&self, name: &str, bytes: Vec<u8>) -> Result<(), BackupError> {
+        let path = self.path().join(name);
+        match self {
+            Medium::Directory(root) => {
+                let new = root.join(format!("{name}.new"));
+                let written =
+                    File::create(&new).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
+                written.and_then(|()| fs::rename(&new, &path)).map_err(BackupError::io("write", &path))?;
+                Ok(sync_directory(root)?)
+            }
+            Medium::Bucket(bucket) => bucket.write(name, bytes.into()).map_err(BackupError::io("write", &path)),
         }
     }
 

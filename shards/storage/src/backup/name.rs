@@ -14,6 +14,16 @@ pub fn common_name(unix_millis: u64) -> String {
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{millis:03}Z")
 }
 
+/// Extracts the time from the name of a backup or of a cluster-wide backup, in milliseconds since 1970.
+pub fn millis_of(name: &str) -> Option<u64> {
+    let number = |from: usize, to: usize| name.get(from..to)?.parse::<u64>().ok();
+    let (year, month, day) = (number(0, 4)?, number(4, 6)?, number(6, 8)?);
+    let (year, march_month) = (year.checked_sub(u64::from(month <= 2))?, (month + 9) % 12);
+    let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * march_month + 2) / 5 + day;
+    let minutes = (days.checked_sub(719_469)? * 24 + number(9, 11)?) * 60 + number(11, 13)?;
+    Some((minutes * 60 + number(13, 15)?) * 1000 + number(16, 19)?)
+}
+
 /// Converts days since 1970-01-01 to a Gregorian date. The computation starts years in March, so that the leap day
 /// comes last.
 fn civil(days: u64) -> (u64, u64, u64) {
@@ -43,6 +53,14 @@ pub fn node_of(id: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_time_of_a_name_is_read_back() {
+        for millis in (0..5_000_000_000_000).step_by(499_999_937) {
+            assert_eq!(millis_of(&backup_id(millis, "n1")), Some(millis));
+        }
+        assert_eq!(["", "latest", "00000101T000000.000Z"].map(millis_of), [None; 3]);
+    }
 
     #[test]
     fn names_are_dates_that_sort() {

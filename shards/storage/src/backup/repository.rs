@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/repository            names the cluster; kept twice in a directory
+//! DIR/repository.head-…     the last backup of one data directory (`head`)
 //! DIR/ID.partial/…          a backup that is being written or removed, in a directory
 //! DIR/ID/manifest           a backup
 //! DIR/ID/shard-000-0000.run
@@ -11,14 +12,16 @@
 use super::bucket::ListedFile;
 use super::chain::check_link;
 use super::error::BackupError;
+use super::head::{BackupHead, HeadPart, read_heads};
 use super::manifest::{BackupManifest, MANIFEST};
 use super::medium::{Medium, ignore_missing};
-use super::name::{is_id, node_of};
+use super::name::{is_id, millis_of, node_of};
+use super::parallel::in_parallel;
 use super::partial::Partial;
 use crate::checked_json::{CheckedJson, Fault};
 use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, Wrapped, run_ready};
-use crate::limits::{BACKUP_MANIFEST_BYTES_MAX, BACKUP_READERS, PAGE_BYTES};
+use crate::limits::{BACKUP_MANIFEST_BYTES_MAX, PAGE_BYTES};
 use crate::mirrored_file::MirroredFile;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -51,15 +54,32 @@ pub struct Listed {
 /// The content of a repository.
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// The backups, oldest first.
+    /// The backups, sorted by name.
     pub backups: Vec<Listed>,
     /// The directories without a manifest: backups that are being written or removed.
     pub partial: Vec<String>,
     /// Entries that rondo did not create.
     pub foreign: Vec<String>,
+    pub heads: Vec<BackupHead>,
+}
+
+impl Listing {
+    pub fn find(&self, id: &str) -> Option<&Listed> {
+        self.backups.binary_search_by(|listed| listed.id.as_str().cmp(id)).ok().map(|index| &self.backups[index])
+    }
+
+    /// The parts of cluster backups that the heads name, but that are not there: they were pruned, or have vanished.
+    pub fn unlisted(&self) -> impl Iterator<Item = &HeadPart> {
+        self.heads.iter().filter_map(|head| head.part.as_ref()).filter(|part| self.find(&part.id).is_none())
+    }
 }
 
 impl Listed {
+    /// See [`BackupManifest::order`]. If the manifest is unreadable, this is the time in the backup's name.
+    pub fn order(&self) -> u64 {
+        self.manifest.as_ref().map_or_else(|_| millis_of(&self.id).unwrap_or(0), BackupManifest::order)
+    }
+
     /// Returns the manifest if the backup is finished and no file of its chain is missing.
     pub fn usable(&self) -> Option<&BackupManifest> {
         self.manifest.as_ref().ok().filter(|manifest| self.problem.is_none() && !manifest.is_unfinished())
@@ -124,26 +144,28 @@ impl Repository {
 
     /// Reads all manifests, and checks that the files and parents that they name exist.
     pub fn list(&self) -> Result<Listing, BackupError> {
-        let (mut listing, mut ids) = (Listing::default(), Vec::new());
-        for file in self.medium.list("")?.into_iter().filter(|file| !is_ours(&file.name)) {
+        let (files, mut ids) = (self.medium.list("")?, Vec::new());
+        let mut listing = Listing { heads: read_heads(&self.medium, &files)?, ..Listing::default() };
+        for file in files.into_iter().filter(|file| !is_ours(&file.name)) {
             match file.name {
                 name if name.ends_with(PARTIAL) => listing.partial.push(name),
                 name if file.bytes.is_none() && is_id(&name) => ids.push(name),
                 name => listing.foreign.push(name),
             }
         }
-        let examined = std::thread::scope(|scope| {
-            let chunks = ids.chunks(ids.len().div_ceil(BACKUP_READERS).max(1));
-            let readers: Vec<_> =
-                chunks.map(|ids| scope.spawn(|| ids.iter().map(|id| self.examine(id)).collect::<Vec<_>>())).collect();
-            readers.into_iter().flat_map(|reader| reader.join().expect("reading does not panic")).collect::<Vec<_>>()
-        });
-        for (id, listed) in ids.into_iter().zip(examined) {
+        for (id, listed) in ids.iter().zip(in_parallel(&ids, |id| self.examine(id))) {
             match listed? {
                 Some(listed) => listing.backups.push(listed),
-                None => listing.partial.push(id),
+                None => listing.partial.push(id.clone()),
             }
         }
+        // A head may name a backup that was finished after the listing.
+        let late: Vec<String> = listing.unlisted().map(|part| part.id.clone()).filter(|id| is_id(id)).collect();
+        for listed in in_parallel(&late, |id| self.examine(id)) {
+            listing.backups.extend(listed?);
+        }
+        listing.backups.sort_by(|one, other| one.id.cmp(&other.id));
+        listing.partial.retain(|name| listing.backups.iter().all(|listed| listed.id != *name));
         // Mark every backup whose parent is missing or broken, and repeat until nothing changes. One pass may not
         // suffice: if the node's clock was set back, a parent sorts after its incremental backups.
         while let Some((index, problem)) = next_broken_link(&listing.backups) {
@@ -221,9 +243,11 @@ impl Repository {
     }
 
     /// Finds the newest backup of `node` that was made for `keyspace`. A `keyspace` of `None` selects backups of all
-    /// keyspaces. If a backup's manifest is unreadable, its keyspace is unknown and it counts as a match.
-    pub fn newest(&self, node: &str, keyspace: Option<&str>) -> Result<Option<Listed>, BackupError> {
-        for id in self.directories_of(node)?.iter().rev().filter(|name| !name.ends_with(PARTIAL)) {
+    /// keyspaces. If a backup's manifest is unreadable, its keyspace is unknown and it counts as a match. Only names
+    /// before `next_id` count: later ones come from a clock that was ahead.
+    pub fn newest(&self, node: &str, keyspace: Option<&str>, next_id: &str) -> Result<Option<Listed>, BackupError> {
+        let is_earlier = |name: &&String| !name.ends_with(PARTIAL) && name.as_str() < next_id;
+        for id in self.directories_of(node)?.iter().rev().filter(is_earlier) {
             let may_fit = |listed: &Listed| {
                 listed.manifest.as_ref().ok().is_none_or(|manifest| manifest.keyspace.as_deref() == keyspace)
             };
@@ -239,10 +263,14 @@ impl Repository {
     pub fn begin(&self, id: &str, node: &str) -> Result<Partial, BackupError> {
         assert!(is_id(id), "{id:?} is not the name of a backup");
         let directories = self.directories_of(node)?;
-        for (index, name) in directories.iter().enumerate() {
-            let is_last = index + 1 == directories.len();
-            if name.ends_with(PARTIAL) || is_last && !self.has(name)? {
+        let last = directories.iter().rfind(|name| name.as_str() <= id);
+        for name in &directories {
+            if name.ends_with(PARTIAL) || Some(name) == last && !self.has(name)? {
                 self.medium.remove_all(name)?;
+            } else if name == id {
+                return Err(BackupError::unfit(format!(
+                    "the backup {id} exists already; check the clock, and try again"
+                )));
             }
         }
         let partial = Partial::new(self, id);
