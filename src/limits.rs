@@ -257,6 +257,9 @@ pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
 /// The default interval between two full backups of a schedule. If half the retention period is shorter, that is the
 /// default instead.
 pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
+/// One interval between two scheduled backups counts as at most the retention period divided by this number, or as two
+/// regular intervals if that is more. This limits the backups that expire when a clock jumps ahead.
+pub(crate) const BACKUP_KEEP_PARTS: u64 = 8;
 /// The maximum interval or retention period of a backup schedule.
 pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Maximum clock skew for backups. A backup timestamp further in the future than this is assumed to come from a wrong

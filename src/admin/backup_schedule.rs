@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::cluster::decide;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::backups::schedule::as_of;
 use crate::backups::{BackupRecord, Location, age_json};
 use crate::jobs::calls::{CallError, CallKind, ask};
 use crate::jobs::{check_target, unix_millis};
@@ -105,7 +106,7 @@ fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
 }
 
 fn schedule_json(node: &Node, record: &BackupRecord) -> Result<Value, Refusal> {
-    let schedule = node.topology().ok_or_else(silent)?.backups;
+    let schedule = node.topology().ok_or_else(silent)?.backups.map(|schedule| as_of(&schedule, unix_millis()));
     let has_failed = |schedule: &BackupSchedule| record.scheduled_at.max(schedule.since_millis) < record.failed_at;
     Ok(json!({
         "failure": schedule.as_ref().is_some_and(has_failed).then_some(&record.failure),

@@ -51,17 +51,26 @@ impl BackupRecord {
         BackupRecord { failed_at: unix_millis(), failed_on: member.to_owned(), failure, ..BackupRecord::default() }
     }
 
-    /// Merges the backup times in `other` into `self`, keeping the later value of each. Ignores times far ahead of
-    /// `now`: they come from a wrong clock, and would delay scheduled backups.
-    fn merge(&mut self, other: &BackupRecord, now: u64) {
-        let valid = |time: u64| if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 };
-        self.good_at = valid(self.good_at).max(valid(other.good_at));
-        self.scheduled_at = valid(self.scheduled_at).max(valid(other.scheduled_at));
-        self.failed_at = valid(self.failed_at);
-        if self.failed_at < valid(other.failed_at) {
-            *self = BackupRecord { good_at: self.good_at, scheduled_at: self.scheduled_at, ..other.clone() };
-        }
+    /// Returns the record without the times that are far ahead of `now`.
+    pub(super) fn as_of(&self, now: u64) -> BackupRecord {
+        let [good_at, scheduled_at, failed_at] =
+            [self.good_at, self.scheduled_at, self.failed_at].map(|time| believed(time, now));
+        BackupRecord { good_at, scheduled_at, failed_at, ..self.clone() }
     }
+
+    /// Merges the backup times in `other` into `self`, keeping the later value of each that is believed at `now`.
+    pub(super) fn merge(&mut self, other: &BackupRecord, now: u64) {
+        let (own, other) = (self.as_of(now), other.as_of(now));
+        let (good_at, scheduled_at) = (own.good_at.max(other.good_at), own.scheduled_at.max(other.scheduled_at));
+        let failure = if own.failed_at < other.failed_at { other } else { own };
+        *self = BackupRecord { good_at, scheduled_at, ..failure };
+    }
+}
+
+/// Returns `time`, or 0 if it is far ahead of `now`. Such a time comes from a wrong clock, and would delay scheduled
+/// backups and the alert about them.
+pub(super) fn believed(time: u64, now: u64) -> u64 {
+    if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 }
 }
 
 impl RecordFile {
@@ -74,7 +83,7 @@ impl RecordFile {
     }
 
     pub(crate) fn get(&self) -> BackupRecord {
-        self.lock().clone()
+        self.lock().as_of(unix_millis())
     }
 
     /// Merges `news` into this node's backup record, and saves the record if it changed.

@@ -4,15 +4,60 @@
 //! backup that holds every key, the newest backups of each member, and the backups on which a kept incremental backup
 //! builds. Backups that this process cannot read are kept too.
 //!
+//! A clock may be wrong, so the age of a backup is the sum of the intervals between all later backups, in the order in
+//! which they were made. An interval that runs backwards counts as zero, so a backup that is named after a future date
+//! expires like its neighbours. A schedule also limits each interval, so a clock that jumps ahead expires few backups.
+//!
 //! A listing may be wrong, for example while a server of the object storage restarts. A backup is therefore removed only
 //! if two listings agree on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rondo_storage::backup::{BackupError, BackupManifest, Listed, Listing, Repository, common_name, node_of};
+use rondo_protocol::topology::BackupSchedule;
+use rondo_storage::backup::{
+    BackupError, BackupManifest, Listed, Listing, Repository, common_name, millis_of, node_of,
+};
 use serde::Serialize;
 
 use super::CommonBackup;
+use crate::limits::BACKUP_KEEP_PARTS;
+
+/// How long backups are kept. All fields are in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retention {
+    /// The Unix time from which ages are counted.
+    pub(crate) now: u64,
+    pub(crate) keep: u64,
+    /// The most that one interval between two backups adds to the age of the earlier ones.
+    pub(crate) interval_max: u64,
+}
+
+impl Retention {
+    /// The retention of `schedule`, after a backup that began at `now`.
+    pub(crate) fn of_schedule(schedule: &BackupSchedule, now: u64) -> Retention {
+        let keep = schedule.keep_seconds.saturating_mul(1000);
+        let interval_max = schedule.every_seconds.saturating_mul(2000).max(keep / BACKUP_KEEP_PARTS);
+        Retention { now, keep, interval_max }
+    }
+
+    pub(crate) fn cutoff(&self) -> u64 {
+        self.now.saturating_sub(self.keep)
+    }
+
+    /// Returns the IDs of the backups that have not expired, by their age or by the time in their name.
+    fn recent<'a>(&self, backups: &'a [Listed]) -> BTreeSet<&'a str> {
+        let (mut later, mut age, mut recent) = (self.now, 0, BTreeSet::new());
+        for listed in in_order(backups).into_iter().rev() {
+            let time = millis_of(&listed.id).unwrap_or(self.now);
+            age += later.saturating_sub(time).min(self.interval_max);
+            later = later.min(time);
+            if age <= self.keep || (self.cutoff()..=self.now).contains(&time) {
+                recent.insert(&*listed.id);
+            }
+        }
+        recent
+    }
+}
 
 /// The outcome of pruning.
 #[derive(Serialize, Debug, Default)]
@@ -28,16 +73,15 @@ pub(crate) struct Pruned {
     pub(crate) unjudged: Vec<String>,
 }
 
-/// Removes the backups made before `cutoff_millis` (Unix time) that are no longer needed. Even if this is interrupted,
-/// no remaining incremental backup loses its parent.
-pub(crate) fn prune(repository: &Repository, cutoff_millis: u64, is_dry_run: bool) -> Result<Pruned, BackupError> {
-    let cutoff = common_name(cutoff_millis);
+/// Removes the expired backups that no other backup needs. Even if this is interrupted, no remaining incremental backup
+/// loses its parent.
+pub(crate) fn prune(repository: &Repository, retention: Retention, is_dry_run: bool) -> Result<Pruned, BackupError> {
     let mut listing = repository.list()?;
-    let mut pruned = select(&listing, &cutoff);
+    let mut pruned = select(&listing, retention);
     if !pruned.removed.is_empty() {
         listing = repository.list()?;
         // Each selection has increments before their parents, so a common prefix breaks no chain in either listing.
-        let again = select(&listing, &cutoff).removed;
+        let again = select(&listing, retention).removed;
         pruned.removed.truncate(pruned.removed.iter().zip(&again).take_while(|(one, other)| one == other).count());
     }
     let removed: BTreeSet<&String> = pruned.removed.iter().collect();
@@ -50,9 +94,9 @@ pub(crate) fn prune(repository: &Repository, cutoff_millis: u64, is_dry_run: boo
     Ok(pruned)
 }
 
-fn select(listing: &Listing, cutoff: &str) -> Pruned {
-    let backups = &listing.backups;
-    let kept = with_parents(backups, needed(backups, cutoff));
+fn select(listing: &Listing, retention: Retention) -> Pruned {
+    let (backups, cutoff) = (&listing.backups, common_name(retention.cutoff()));
+    let kept = with_parents(backups, needed(backups, &retention.recent(backups)));
     let by_id: BTreeMap<&str, &BackupManifest> = readable(backups).map(|manifest| (&*manifest.id, manifest)).collect();
     let mut expired: Vec<&str> = backups.iter().map(|listed| &*listed.id).filter(|id| !kept.contains(id)).collect();
     // Remove each incremental backup before its parent. Sort by the number of ancestors, because the timestamps in the
@@ -65,7 +109,7 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
     // progress.
     let is_abandoned = |name: &&String| {
         let node = node_of(name.trim_end_matches(".partial"));
-        name.as_str() < cutoff && backups.iter().any(|later| **name < later.id && node_of(&later.id) == node)
+        **name < cutoff && backups.iter().any(|later| **name < later.id && node_of(&later.id) == node)
     };
     let abandoned = listing.partial.iter().filter(is_abandoned).filter(|name| !kept.contains(name.as_str())).cloned();
     let unjudged = backups.iter().filter(|listed| is_unjudged(listed));
@@ -81,10 +125,10 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
 
 /// Returns the IDs of the backups that pruning must keep. The parents of incremental backups must be kept too; the
 /// caller adds those.
-fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
+fn needed<'a>(backups: &'a [Listed], recent: &BTreeSet<&str>) -> Vec<&'a str> {
     let commons = CommonBackup::among(backups);
-    let is_recent = |name: &String| cutoff <= name.as_str();
-    let recent = commons.iter().filter(|common| is_recent(&common.name) || common.ids.iter().any(is_recent));
+    let is_recent = |name: &String| recent.contains(name.as_str());
+    let recent = commons.iter().filter(|common| common.ids.iter().any(is_recent));
     let newest_by_keyspace = |is_fit: fn(&CommonBackup) -> bool| {
         let fit = commons.iter().filter(move |common| is_fit(common));
         fit.map(|common| (&common.keyspace, common)).collect::<BTreeMap<_, _>>().into_values()
@@ -163,9 +207,13 @@ mod tests {
         Listed { id, manifest: Ok(manifest), problem: None }
     }
 
+    fn since(cutoff: u64) -> Retention {
+        Retention { now: 9, keep: 9 - cutoff, interval_max: u64::MAX }
+    }
+
     fn removed(mut backups: Vec<Listed>, cutoff: u64) -> Vec<String> {
         backups.sort_by(|one, other| one.id.cmp(&other.id));
-        let removed = select(&Listing { backups, ..Listing::default() }, &common_name(cutoff)).removed;
+        let removed = select(&Listing { backups, ..Listing::default() }, since(cutoff)).removed;
         removed.iter().map(|id| id["19700101T000000.00".len()..].replace("Z-", "")).collect()
     }
 
@@ -200,7 +248,26 @@ mod tests {
     fn a_parent_that_is_listed_without_its_manifest_stays_with_its_ancestors() {
         let backups = vec![part("a", 1, None), part("a", 3, Some(2))];
         let listing = Listing { backups, partial: vec![backup_id(2, "a")], ..Listing::default() };
-        assert_eq!(select(&listing, &common_name(9)).removed, [""; 0]);
+        assert_eq!(select(&listing, since(9)).removed, [""; 0]);
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_expires_few_backups_and_its_own_backup_expires_in_turn() {
+        let expired = |times: &[u64]| -> Vec<u64> {
+            let in_turn = |(order, time): (u64, &u64)| {
+                let mut listed = part("a", *time, None);
+                listed.manifest.iter_mut().flat_map(|made| &mut made.cover).for_each(|cover| cover.order = Some(order));
+                listed
+            };
+            let mut backups: Vec<Listed> = (0..).zip(times).map(in_turn).collect();
+            backups.sort_by(|one, other| one.id.cmp(&other.id));
+            let retention = Retention { now: times[times.len() - 1], keep: 40, interval_max: 20 };
+            let removed = select(&Listing { backups, ..Listing::default() }, retention).removed;
+            removed.iter().filter_map(|id| millis_of(id)).collect()
+        };
+        assert_eq!(expired(&[100, 110, 120, 130, 9000]), [100]);
+        assert_eq!(expired(&[110, 120, 130, 9000, 150]), [0; 0]);
+        assert_eq!(expired(&[9000, 150, 160, 170, 180, 190, 200]), [150, 9000]);
     }
 
     #[test]

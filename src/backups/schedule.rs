@@ -16,6 +16,8 @@ use rondo_protocol::topology::{BackupAge, BackupSchedule};
 use rondo_shards::{Node, NodeStatus};
 use serde_json::{Value, json};
 
+use super::record::believed;
+use super::retention::Retention;
 use super::{BackupRecord, Location, RecordFile};
 use crate::jobs::calls::{CallKind, ask};
 use crate::jobs::{BackupOrder, Jobs, PruneOrder, unix_millis};
@@ -71,12 +73,18 @@ fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>
 }
 
 /// True if this node must postpone a scheduled backup, based on its peers' `answers`. It postpones if a peer is already
-/// coordinating a backup. It also postpones if its clock (`now`) is far ahead of most peers' clocks, because it would
-/// then prune backups that have not expired.
+/// coordinating a backup. It also postpones if its clock (`now`) is far from most peers' clocks, because it would then
+/// make backups that are not due, and prune some that have not expired.
 fn must_wait(answers: &[Value], now: u64) -> bool {
-    let earliest = now.saturating_sub(BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64);
-    let behind = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(|time| time < earliest)).count();
-    answers.iter().any(|answer| answer["is_busy"] == true) || answers.len() < 2 * behind
+    let is_far = |time: u64| BACKUP_CLOCK_AHEAD_MAX.as_millis() < u128::from(time.abs_diff(now));
+    let far = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(is_far)).count();
+    answers.iter().any(|answer| answer["is_busy"] == true) || answers.len() < 2 * far
+}
+
+/// Returns `schedule` without its start time if that is in the future. A schedule that was set by a wrong clock would
+/// otherwise be neither due nor overdue until then.
+pub(crate) fn as_of(schedule: &BackupSchedule, now: u64) -> BackupSchedule {
+    BackupSchedule { since_millis: believed(schedule.since_millis, now), ..schedule.clone() }
 }
 
 fn reachable_peers(status: &NodeStatus) -> BTreeSet<NodeId> {
@@ -102,8 +110,8 @@ impl Scheduler {
 
     fn publish_age(&self) {
         let record = self.jobs.backup_record().get();
-        let overdue_at =
-            self.schedule.1.as_ref().map_or(0, |schedule| schedule.overdue_at(record.scheduled_at, BACKUP_GRACE));
+        let schedule = self.schedule.1.as_ref().map(|schedule| as_of(schedule, unix_millis()));
+        let overdue_at = schedule.map_or(0, |schedule| schedule.overdue_at(record.scheduled_at, BACKUP_GRACE));
         let age = BackupAge { good_at: record.good_at / 1000, overdue_at: overdue_at / 1000 };
         self.lifecycle.with_node(|node| node.set_backup_age(age));
     }
@@ -168,8 +176,7 @@ impl Scheduler {
     fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
         let Ok(to) = location_of(schedule) else { return };
         let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));
-        let cutoff_millis = began_at.saturating_sub(schedule.keep_seconds.saturating_mul(1000));
-        let order = json!(PruneOrder { to: to.clone(), cutoff_millis });
+        let order = json!(PruneOrder::new(to.clone(), Retention::of_schedule(schedule, began_at)));
         let questions = others.chain([status.node]).map(|member| (member, order.clone()));
         for error in ask(&self.lifecycle, CallKind::Prune, questions).into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "a node did not start deleting its expired backups; retrying after the next backup");
@@ -185,7 +192,14 @@ fn location_of(schedule: &BackupSchedule) -> Result<Location, String> {
 ///
 /// To avoid duplicate backups, the members are sorted by name, and each waits `BACKUP_TURN` longer than the previous
 /// one. If a member's backup has failed, the list is rotated to put that member last.
-fn is_turn_of(member: &str, others: &[&str], schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> bool {
+pub(super) fn is_turn_of(
+    member: &str,
+    others: &[&str],
+    schedule: &BackupSchedule,
+    record: &BackupRecord,
+    now: u64,
+) -> bool {
+    let (schedule, record) = (as_of(schedule, now), record.as_of(now));
     let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
     let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());
     let turns = others.iter().filter(|other| place(other) < place(member)).count() as u64;
@@ -213,7 +227,7 @@ mod tests {
             since_millis,
         };
         let (mut record, mut attempts) = (BackupRecord::default(), Vec::new());
-        for now in (0..180 * MINUTE).step_by(1000) {
+        for now in (since_millis..180 * MINUTE).step_by(1000) {
             for member in reachable.iter().rev() {
                 let Some(succeeds) = acts(member).filter(|_| is_turn_of(member, reachable, &schedule, &record, now))
                 else {
@@ -230,11 +244,12 @@ mod tests {
     }
 
     #[test]
-    fn a_member_whose_clock_is_ahead_begins_no_backup() {
+    fn a_member_whose_clock_is_wrong_begins_no_backup() {
         let waits = |minutes: &[u64]| {
             must_wait(&minutes.iter().map(|time| json!({ "now": time * MINUTE })).collect::<Vec<_>>(), 100 * MINUTE)
         };
         assert_eq!([&[][..], &[99, 101], &[99, 1], &[1, 1], &[1]].map(waits), [false, false, false, true, true]);
+        assert!(waits(&[200, 200]));
     }
 
     #[test]

@@ -6,16 +6,31 @@ use rondo_storage::backup::{BackupError, Repository};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Ended, Job, JobState};
+use super::{Ended, Job, JobState, unix_millis};
 use crate::backups::Location;
-use crate::backups::retention::{Pruned, prune};
+use crate::backups::retention::{Pruned, Retention, prune};
 use crate::supervisor::Lifecycle;
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct PruneOrder {
-    pub(crate) to: Location,
+    to: Location,
     /// The retention cutoff, in milliseconds since 1970. Backups made since then are kept.
-    pub(crate) cutoff_millis: u64,
+    cutoff_millis: u64,
+    /// See [`Retention`]. Members of version 0.2.0 neither send nor use this field and the next one.
+    now_millis: Option<u64>,
+    interval_max_millis: Option<u64>,
+}
+
+impl PruneOrder {
+    pub(crate) fn new(to: Location, retention: Retention) -> PruneOrder {
+        let (now_millis, interval_max_millis) = (Some(retention.now), Some(retention.interval_max));
+        PruneOrder { to, cutoff_millis: retention.cutoff(), now_millis, interval_max_millis }
+    }
+
+    fn retention(&self) -> Retention {
+        let (now, interval_max) = (self.now_millis.unwrap_or_else(unix_millis), self.interval_max_millis);
+        Retention { now, keep: now.saturating_sub(self.cutoff_millis), interval_max: interval_max.unwrap_or(u64::MAX) }
+    }
 }
 
 pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended {
@@ -23,7 +38,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended
         let seen = lifecycle.with_node(|node| (node.data().to_owned(), node.keyring().clone(), node.view().cluster_id));
         let (data, keyring, cluster_id) = seen.ok_or(BackupError::Cut)?;
         let medium = order.to.open_for_node(&data, Arc::clone(&job.stop))?;
-        prune(&Repository::create(medium, &keyring, cluster_id.into())?, order.cutoff_millis, false)
+        prune(&Repository::create(medium, &keyring, cluster_id.into())?, order.retention(), false)
     };
     pruned().map_or_else(Ended::failed, |pruned| Ended {
         state: JobState::Done,

@@ -25,18 +25,19 @@ pub(crate) struct ScrubSchedule {
 
 /// Spawns a thread that starts a scrub whenever one is due. The thread runs until the process exits.
 pub(crate) fn start(jobs: Arc<Jobs>, data: PathBuf, schedule: ScrubSchedule) -> io::Result<()> {
-    let begun_at = unix_millis() / 1000;
+    let mut since = read(&data).unwrap_or(unix_millis() / 1000);
     let follow = move || {
         let mut noted = 0;
         loop {
             std::thread::sleep(SCRUB_LOOK_INTERVAL);
-            let last = jobs.totals().scrub_ended_at.load(Ordering::Relaxed);
-            if last > noted {
-                noted = last;
-                note(&data, last);
+            let (last, now) = (jobs.totals().scrub_ended_at.load(Ordering::Relaxed), unix_millis() / 1000);
+            since = read(&data).unwrap_or(since);
+            let next = counts_from(since, (last != noted).then_some(last), now);
+            if next != since {
+                note(&data, next);
             }
-            let before = last.max(read(&data).unwrap_or(begun_at));
-            if is_due(unix_millis() / 1000, before, schedule.interval) {
+            (since, noted) = (next, last);
+            if is_due(now, since, schedule.interval) {
                 begin(&jobs, schedule);
             }
         }
@@ -51,6 +52,12 @@ fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}
         Err(error) => tracing::warn!(?error, "the scheduled scrub could not start"),
     }
+}
+
+/// Returns the time from which the interval counts: the end of a scrub that has just `ended`, or else `since`. A time in
+/// the future comes from a wrong clock, and is replaced by `now`.
+fn counts_from(since: u64, ended: Option<u64>, now: u64) -> u64 {
+    ended.unwrap_or(since).min(now)
 }
 
 /// True if a scrub is due. A clock that was set back does not trigger one.
@@ -79,6 +86,11 @@ mod tests {
         assert!(is_due(12_600, 9_000, hour));
         assert!(!is_due(5_000, 9_000, hour), "the clock was set back");
         assert!(!is_due(1_000_000, 0, Duration::ZERO));
+    }
+
+    #[test]
+    fn a_scrub_with_the_clock_ahead_does_not_postpone_the_next_one() {
+        assert_eq!([counts_from(5, None, 9), counts_from(5, Some(8), 9), counts_from(9000, None, 9)], [5, 8, 9]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use crate::admin::backup_schedule::{SCHEDULE_PATH, ScheduleOrder};
-use crate::backups::retention;
+use crate::backups::retention::{self, Retention};
 use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
 use crate::cli::text::ttl_word;
 use crate::cli::{AdminTarget, Exit, Failure, Fields, Outcome, eprint_line, http_client, show};
@@ -114,8 +114,8 @@ fn print_schedule(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
 }
 
 pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
-    let cutoff = unix_millis().saturating_sub(arguments.keep.saturating_mul(1000));
-    let pruned = retention::prune(&arguments.key.open_backups(&arguments.dir)?, cutoff, arguments.dry_run)?;
+    let keep = Retention { now: unix_millis(), keep: arguments.keep.saturating_mul(1000), interval_max: u64::MAX };
+    let pruned = retention::prune(&arguments.key.open_backups(&arguments.dir)?, keep, arguments.dry_run)?;
     pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: keeping an unreadable backup: {backup}")));
     if !pruned.has_good_backup && !pruned.removed.is_empty() {
         eprint_line(
