@@ -48,6 +48,10 @@ fn a_failing_schedule_says_why_and_the_age_survives_a_restart() {
     assert!(eventually(|| metric(admin, GOOD_AT) == good_at));
     assert_eq!(http_json(admin, "/overview").expect("it answers")["backup"]["is_overdue"], true);
     shell.run("rm backups");
+    shell.wait_for("rondo backup schedule", 6, "have vanished");
+    shell.expect("rondo backup create --to backups", 2, "mount it");
+    shell.run("test ! -e backups && rondo backup schedule --to backups --every 1s --keep 1h");
+    shell.wait_for("rondo backup list backups", 0, "every key is in it");
     shell.wait_for("rondo backup schedule", 0, "every 1s");
 }
 

@@ -21,25 +21,31 @@ pub(crate) enum Location {
 impl Location {
     /// Opens the backup directory or S3 bucket, for a command that reads or prunes backups.
     pub(crate) fn open(&self) -> Result<Medium, BackupError> {
-        self.open_until(Arc::default())
+        self.open_until(Arc::default(), false)
     }
 
     /// Opens the backup directory or S3 bucket for a node whose data directory is `data`. Setting `stop` cancels the
-    /// retries against an unreachable S3 server.
-    pub(crate) fn open_for_node(&self, data: &Path, stop: Arc<AtomicBool>) -> Result<Medium, BackupError> {
+    /// retries against an unreachable S3 server. `is_known` is true if the node has used the location before, so that its
+    /// address is right and an outage is waited out from the first request on.
+    pub(crate) fn open_for_node(
+        &self,
+        data: &Path,
+        stop: Arc<AtomicBool>,
+        is_known: bool,
+    ) -> Result<Medium, BackupError> {
         match self {
             Location::Directory(path) => {
                 directory::resolve(path, data).map(Medium::Directory).map_err(BackupError::unfit)
             }
-            Location::Bucket(_) => self.open_until(stop),
+            Location::Bucket(_) => self.open_until(stop, is_known),
         }
     }
 
-    fn open_until(&self, stop: Arc<AtomicBool>) -> Result<Medium, BackupError> {
+    fn open_until(&self, stop: Arc<AtomicBool>, is_known: bool) -> Result<Medium, BackupError> {
         Ok(match self {
             Location::Directory(path) => Medium::Directory(path.clone()),
             Location::Bucket(address) => {
-                Medium::Bucket(Arc::new(S3Bucket::connect(address, stop).map_err(BackupError::unfit)?))
+                Medium::Bucket(Arc::new(S3Bucket::connect(address, stop, is_known).map_err(BackupError::unfit)?))
             }
         })
     }

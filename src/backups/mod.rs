@@ -11,8 +11,10 @@ pub(crate) mod retention;
 mod s3;
 mod s3_failure;
 pub(crate) mod schedule;
+mod scheduled_place;
 
 pub(crate) use choice::{ChosenBackup, find_backup, vanished};
 pub(crate) use common::CommonBackup;
 pub(crate) use location::Location;
 pub(crate) use record::{BackupRecord, RecordFile, age_json, age_line};
+pub(crate) use scheduled_place::ScheduledPlace;

@@ -106,8 +106,8 @@ impl fmt::Display for S3Address {
 }
 
 impl S3Bucket {
-    /// Builds the client without sending a request.
-    pub(super) fn connect(address: &S3Address, stop: Arc<AtomicBool>) -> Result<S3Bucket, String> {
+    /// Builds the client without sending a request. `has_answered` is true if the server is known to have answered before.
+    pub(super) fn connect(address: &S3Address, stop: Arc<AtomicBool>, has_answered: bool) -> Result<S3Bucket, String> {
         let time = |time: std::time::Duration| format!("{}s", time.as_secs());
         let mut builder = AmazonS3Builder::from_env()
             .with_bucket_name(&address.bucket)
@@ -135,7 +135,7 @@ impl S3Bucket {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot connect to {url}: {error}"))?;
         let store = builder.clone().build().map_err(|error| format!("cannot connect to {url}: {error}"))?;
-        let (prefix, has_answered) = (address.prefix.clone(), AtomicBool::new(false));
+        let (prefix, has_answered) = (address.prefix.clone(), AtomicBool::new(has_answered));
         Ok(S3Bucket { url, prefix, store, builder, checksummed: OnceLock::new(), runtime, secrets, has_answered, stop })
     }
 

@@ -22,7 +22,7 @@ use serde_json::json;
 use super::backup_parent::{Base, NextBackup};
 use super::coverage::{cover_of, judge};
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard, unix_millis};
-use crate::backups::Location;
+use crate::backups::{Location, ScheduledPlace};
 use crate::config::keyspaces::policy_word;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;
@@ -61,6 +61,8 @@ pub(super) struct Plan {
     keyring: Keyring,
     /// The name of the cluster backup that this backup is part of.
     common: Option<String>,
+    /// `None` unless the backup goes to the place of the schedule.
+    scheduled: Option<ScheduledPlace>,
 }
 
 /// A shard's state after its checkpoint, and a snapshot of its data files.
@@ -78,6 +80,18 @@ impl BackupOrder {
 /// opened and that the requested parent backup is suitable. For S3, which may be slow to respond, the backup job makes
 /// those checks later.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
+    let mut plan = draft(lifecycle, order, common)?;
+    let schedule = lifecycle.with_node(Node::topology).flatten().ok_or(NotBegun::NotServing)?.backups;
+    plan.scheduled = schedule.and_then(|schedule| ScheduledPlace::of(&plan.order.to, &schedule, &plan.data));
+    if let Location::Directory(_) = plan.order.to {
+        let repository = plan.open(Arc::default()).map_err(NotBegun::bad)?;
+        plan.next_in(&repository).check_named_parent().map_err(NotBegun::bad)?;
+    }
+    Ok(plan)
+}
+
+/// Validates a backup request against the node's state, without regard to its destination.
+fn draft(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
     if order.full && order.parent.is_some() {
@@ -105,17 +119,12 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
         cover: None,
     };
     let disk = lifecycle.with_node(Node::disk_id).ok_or(NotBegun::NotServing)?;
-    let plan = Plan { order, manifest, lineages, disk, data, keyring, common };
-    if let Location::Directory(_) = plan.order.to {
-        let repository = plan.open(Arc::default()).map_err(NotBegun::bad)?;
-        plan.next_in(&repository).check_named_parent().map_err(NotBegun::bad)?;
-    }
-    Ok(plan)
+    Ok(Plan { order, manifest, lineages, disk, data, keyring, common, scheduled: None })
 }
 
-/// Checks that this node can write backups to `to`.
+/// Checks that this node can write backups to `to`, and creates that place if it is missing.
 pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
-    let plan = plan(lifecycle, BackupOrder::scheduled(to, 0), None)?;
+    let plan = draft(lifecycle, BackupOrder::scheduled(to, 0), None)?;
     // Passing a stop flag that is already set disables retries, so that an unreachable destination fails immediately.
     let repository = plan.open(Arc::new(AtomicBool::new(true)));
     repository.and_then(|repository| repository.check_writable()).map_err(NotBegun::bad)
@@ -140,8 +149,15 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
 
 impl Plan {
     fn open(&self, stop: Arc<AtomicBool>) -> Result<Repository, BackupError> {
-        let medium = self.order.to.open_for_node(&self.data, stop)?;
-        Repository::create(medium, &self.keyring, self.manifest.cluster_id().unwrap_or_default())
+        let was_used = self.scheduled.as_ref().map_or(Ok(false), ScheduledPlace::was_used)?;
+        let medium = self.order.to.open_for_node(&self.data, stop, was_used)?;
+        let cluster_id = self.manifest.cluster_id().unwrap_or_default();
+        if was_used {
+            return Repository::reopen(medium, &self.keyring, cluster_id);
+        }
+        let repository = Repository::create(medium, &self.keyring, cluster_id)?;
+        self.scheduled.iter().for_each(ScheduledPlace::note_use);
+        Ok(repository)
     }
 
     fn next_in<'a>(&'a self, repository: &'a Repository) -> NextBackup<'a> {

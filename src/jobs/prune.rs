@@ -37,8 +37,8 @@ pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended
     let pruned = || -> Result<Pruned, BackupError> {
         let seen = lifecycle.with_node(|node| (node.data().to_owned(), node.keyring().clone(), node.view().cluster_id));
         let (data, keyring, cluster_id) = seen.ok_or(BackupError::Cut)?;
-        let medium = order.to.open_for_node(&data, Arc::clone(&job.stop))?;
-        prune(&Repository::create(medium, &keyring, cluster_id.into())?, order.retention(), false)
+        let medium = order.to.open_for_node(&data, Arc::clone(&job.stop), true)?;
+        prune(&Repository::reopen(medium, &keyring, cluster_id.into())?, order.retention(), false)
     };
     pruned().map_or_else(Ended::failed, |pruned| Ended {
         state: JobState::Done,

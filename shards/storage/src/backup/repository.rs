@@ -93,9 +93,36 @@ impl Repository {
             create_dir(path, true)?;
         }
         let files = medium.list("")?;
-        if let Some(found) = read_mark(&medium, &files)? {
+        Repository::claim(medium, &files, keyring, cluster_id)
+    }
+
+    /// Opens a repository for writing that is known to exist. A location that is missing or empty is refused, because a
+    /// mount may be missing.
+    pub fn reopen(medium: Medium, keyring: &Keyring, cluster_id: u128) -> Result<Repository, BackupError> {
+        let files = match medium.list("") {
+            Err(error) if error.is_missing() => Vec::new(),
+            files => files?,
+        };
+        if !has_backups(&files) && files.iter().all(|file| !MARK.paths().contains(&file.name)) {
+            return Err(BackupError::unfit(format!(
+                "the backups in {} have vanished; if they are on another disk or server, mount it. To begin again \
+                 without them, set the schedule again",
+                medium.path().display()
+            )));
+        }
+        Repository::claim(medium, &files, keyring, cluster_id)
+    }
+
+    /// Checks that a location with these `files` belongs to the cluster, and marks it if it has no mark.
+    fn claim(
+        medium: Medium,
+        files: &[ListedFile],
+        keyring: &Keyring,
+        cluster_id: u128,
+    ) -> Result<Repository, BackupError> {
+        if let Some(found) = read_mark(&medium, files)? {
             check_cluster(medium.path(), found, cluster_id)?;
-        } else if let Some(stranger) = files.iter().find(|file| !is_ours(&file.name) && !has_backups(&files)) {
+        } else if let Some(stranger) = files.iter().find(|file| !is_ours(&file.name) && !has_backups(files)) {
             return Err(not_ours(medium.path(), &stranger.name));
         } else {
             write_mark(&medium, cluster_id)?;
