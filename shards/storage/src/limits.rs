@@ -186,7 +186,13 @@ pub const BUCKET_RUN_BYTES_MAX: u64 = 256 << 20;
 pub const BUCKET_PART_BYTES: usize = 5 << 20;
 /// The total size of the read-ahead buffers, in bytes, when a backup chain is restored from object storage. It is large
 /// because each read is a separate request.
-pub const BUCKET_AHEAD_BYTES: usize = 64 << 20;
+pub const BUCKET_AHEAD_BYTES: u64 = 64 << 20;
+/// The number of requests into which a read-ahead buffer is divided, so that their latencies overlap.
+pub const BUCKET_WINDOW_CHUNKS: u64 = 8;
+/// The smallest read-ahead request to object storage, in bytes. Servers charge for each request.
+pub const BUCKET_CHUNK_BYTES_MIN: u64 = 128 << 10;
+/// The largest read-ahead request to object storage, in bytes. It must arrive within the timeout of a request.
+pub const BUCKET_CHUNK_BYTES_MAX: u64 = 4 << 20;
 /// The number of concurrent requests with which a listing or a chain of backups is read. Object storage answers each
 /// after some tens of milliseconds.
 pub const BACKUP_READERS: usize = 16;

@@ -5,6 +5,7 @@
 //! keeps two parts in memory: the part that is being filled, and the first part, which is sent only when the file is
 //! finished.
 
+use super::prefetch::Prefetch;
 use crate::disk::RawFile;
 use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
 use bytes::Bytes;
@@ -16,6 +17,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The number of bytes fetched from the start of an object when it is opened. This covers an encryption header, the
 /// first page of a sorted file, and most manifests.
 const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
+
+/// The part of those bytes that is kept of a larger object: the encryption header and the first page. All files of a
+/// chain are open at once.
+const KEPT_START_BYTES: usize = 2 * PAGE_BYTES;
 
 /// An object storage client for the objects below one prefix of a bucket. Names are relative to the prefix, with `/` as
 /// separator. All calls block, and retry transient failures. A missing object is `NotFound`.
@@ -61,7 +66,7 @@ pub(super) struct ObjectFile {
 }
 
 enum Mode {
-    Reading { start: Bytes, length: u64 },
+    Reading { start: Bytes, length: u64, prefetch: Option<Arc<Prefetch>> },
     Writing(Mutex<Parts>),
 }
 
@@ -78,9 +83,21 @@ struct Parts {
 }
 
 impl ObjectFile {
-    pub(super) fn open(bucket: &Arc<dyn Bucket>, name: &str) -> io::Result<ObjectFile> {
-        let (start, length) = bucket.read(name, 0..START_BYTES)?;
-        Ok(ObjectFile { bucket: bucket.clone(), name: name.to_owned(), mode: Mode::Reading { start, length } })
+    /// Opens an existing object. Without a `prefetch` that is started, each read is one request.
+    pub(super) fn open(
+        bucket: &Arc<dyn Bucket>,
+        name: &str,
+        prefetch: Option<Arc<Prefetch>>,
+    ) -> io::Result<ObjectFile> {
+        let (mut start, length) = bucket.read(name, 0..START_BYTES)?;
+        if START_BYTES < length {
+            start = Bytes::copy_from_slice(&start[..start.len().min(KEPT_START_BYTES)]);
+        }
+        Ok(ObjectFile {
+            bucket: bucket.clone(),
+            name: name.to_owned(),
+            mode: Mode::Reading { start, length, prefetch },
+        })
     }
 
     /// Starts a new object. The object appears in the bucket only after [`ObjectFile::finish`].
@@ -126,14 +143,20 @@ impl ObjectFile {
 impl RawFile for ObjectFile {
     /// Reads from the object at `offset`. An object that is being written reads as empty.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let Mode::Reading { start, length } = &self.mode else { return Ok(0) };
+        let Mode::Reading { start, length, prefetch } = &self.mode else { return Ok(0) };
         let end = offset.saturating_add(buffer.len() as u64).min(*length);
         if end <= offset {
             return Ok(0);
         }
-        let bytes = match end <= start.len() as u64 {
-            true => start.slice(offset as usize..end as usize),
-            false => self.bucket.read(&self.name, offset..end)?.0,
+        // The first record of a large object is in `start`, but reading it has to begin the read-ahead.
+        let is_large = (start.len() as u64) < *length;
+        let bytes = match prefetch.as_ref().filter(|prefetch| is_large && prefetch.is_started()) {
+            Some(prefetch) => {
+                let read = (end - offset) as usize;
+                return prefetch.read(&self.name, *length, offset, &mut buffer[..read]).map(|()| read);
+            }
+            None if end <= start.len() as u64 => start.slice(offset as usize..end as usize),
+            None => self.bucket.read(&self.name, offset..end)?.0,
         };
         let read = bytes.len().min(buffer.len());
         buffer[..read].copy_from_slice(&bytes[..read]);

@@ -2,12 +2,15 @@
 
 use super::disk::BackupDisk;
 use super::error::BackupError;
-use super::manifest::BackupManifest;
+use super::manifest::{BackupManifest, RunFile, ShardPart};
+use super::medium::Medium;
+use super::parallel::in_parallel;
 use super::reader::ChainReader;
 use super::repository::Repository;
 use crate::disk::Wrapped;
 use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_SAMPLE_BYTES};
 use crate::runs::{RunName, Source, Tokens};
+use core::ops::RangeInclusive;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -61,7 +64,8 @@ impl Chain {
     }
 
     /// Returns the reason why a new incremental backup cannot build on this backup chain, or `None` if it can. In a
-    /// large chain only a sample of the files is verified; `seed` selects the sample.
+    /// directory, the files are verified, or a sample of a large chain that `seed` selects. In a bucket only their lengths
+    /// are checked: object storage verifies its own data, and charges for downloads.
     ///
     /// # Errors
     /// The backup directory or bucket cannot currently be read.
@@ -82,10 +86,13 @@ impl Chain {
             return Ok(Some("the data directory was rolled back between two backups of its chain".to_owned()));
         }
         let medium = self.repository.medium();
-        for link in &self.links {
-            if let Some(problem) = link.missing_file(&medium.list(&link.id)?) {
+        for (link, files) in self.links.iter().zip(in_parallel(&self.links, |link| medium.list(&link.id))) {
+            if let Some(problem) = link.missing_file(&files?) {
                 return Ok(Some(format!("{}: {problem}", link.id)));
             }
+        }
+        if let Medium::Bucket(_) = medium {
+            return Ok(None);
         }
         let mut files: Vec<_> = self.links.iter().flat_map(|link| link.runs().map(|file| (&link.id, file))).collect();
         let first = seed as usize % files.len().max(1);
@@ -112,22 +119,26 @@ impl Chain {
 
     /// Opens a shard's runs (sorted files) from all backups of the chain, oldest first.
     pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<BackupDisk>>, BackupError> {
-        let mut runs = Vec::new();
-        for link in &self.links {
-            let (disk, directory) = (self.disk_of(link), self.repository.backup_path(&link.id));
-            let part = &link.shards[usize::from(shard)];
-            for (index, file) in part.runs.iter().enumerate() {
-                let run = disk.open_run(part, index, RunName::at(runs.len() as u32 + 1));
-                let run = run.map_err(|error| BackupError::of_parent(&directory.join(&file.name), error))?;
-                runs.push(Source { run: Arc::new(run), tokens: vec![Tokens { from: file.from, to: file.to }] });
-            }
-        }
-        Ok(runs)
+        let parts = self.links.iter().map(|link| (link, &link.shards[usize::from(shard)]));
+        let files = parts.flat_map(|(link, part)| (0..part.runs.len()).map(move |index| (link, part, index)));
+        let open = |&((link, part, index), position): &((&BackupManifest, &ShardPart, usize), u32)| {
+            let RunFile { name, from, to, .. } = &part.runs[index];
+            let run = self.disk_of(link).open_run(part, index, RunName::at(position));
+            let run =
+                run.map_err(|error| BackupError::of_parent(&self.repository.backup_path(&link.id).join(name), error))?;
+            Ok(Source { run: Arc::new(run), tokens: vec![Tokens { from: *from, to: *to }] })
+        };
+        in_parallel(&files.zip(1..).collect::<Vec<_>>(), open).into_iter().collect()
     }
 
     /// Opens a reader that returns the newest record of each key in the chain, in ring order.
     pub fn read(&self) -> Result<ChainReader, BackupError> {
-        ChainReader::open(self)
+        self.read_tokens(0..=u128::MAX)
+    }
+
+    /// Opens a reader for the keys with these tokens. It opens only the files that may have such keys.
+    pub fn read_tokens(&self, tokens: RangeInclusive<u128>) -> Result<ChainReader, BackupError> {
+        ChainReader::open(self, Tokens { from: *tokens.start(), to: *tokens.end() })
     }
 }
 

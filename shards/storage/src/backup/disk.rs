@@ -4,6 +4,7 @@
 use super::bucket::ObjectFile;
 use super::manifest::ShardPart;
 use super::medium::Medium;
+use super::prefetch::Prefetch;
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, Disk, DiskFile, StdDisk, StdFile};
 use crate::record::Lsn;
@@ -21,6 +22,8 @@ pub(super) struct BackupDisk {
     directory: String,
     keyring: Keyring,
     uploaded: Checksums,
+    /// Reads ahead in the objects that are opened through this value.
+    pub(super) prefetch: Option<Arc<Prefetch>>,
 }
 
 pub(super) enum BackupFile {
@@ -31,7 +34,7 @@ pub(super) enum BackupFile {
 impl BackupDisk {
     pub(super) fn new(medium: &Medium, directory: &str, keyring: &Keyring) -> BackupDisk {
         let (medium, keyring) = (medium.clone(), keyring.clone());
-        BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded: Arc::default() }
+        BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded: Arc::default(), prefetch: None }
     }
 
     /// Removes and returns the length and CRC-32C that were computed during the upload of the file `name`. The caller
@@ -87,7 +90,8 @@ impl Disk for BackupDisk {
 
     async fn open(&self, path: &str) -> io::Result<BackupFile> {
         let Medium::Bucket(bucket) = &self.medium else { return self.local()?.open(path).await.map(BackupFile::Local) };
-        Ok(self.remote(path, DataFile::resume(ObjectFile::open(bucket, &self.name_of(path))?, &self.keyring)?))
+        let object = ObjectFile::open(bucket, &self.name_of(path), self.prefetch.clone())?;
+        Ok(self.remote(path, DataFile::resume(object, &self.keyring)?))
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -3,9 +3,11 @@
 use super::bucket::{Bucket, ListedFile, ObjectFile};
 use super::error::BackupError;
 use super::manifest::MANIFEST;
+use super::prefetch::{Downloaders, Prefetch};
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, RawFile, Wrapped, wrapped_file};
 use crate::error::sync_directory;
+use crate::limits::BUCKET_AHEAD_BYTES;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -64,7 +66,7 @@ impl Medium {
         }
         match self {
             Medium::Directory(path) => read(File::open(path.join(name))?, keyring, bytes_max),
-            Medium::Bucket(bucket) => read(ObjectFile::open(bucket, name)?, keyring, bytes_max),
+            Medium::Bucket(bucket) => read(ObjectFile::open(bucket, name, None)?, keyring, bytes_max),
         }
     }
 
@@ -77,7 +79,11 @@ impl Medium {
         let path = self.path().join(name);
         let file: io::Result<Box<dyn RawFile>> = match self {
             Medium::Directory(_) => File::open(&path).map(|file| Box::new(file) as _),
-            Medium::Bucket(bucket) => ObjectFile::open(bucket, name).map(|file| Box::new(file) as _),
+            Medium::Bucket(bucket) => {
+                let prefetch = Prefetch::new(&Downloaders::new(bucket), BUCKET_AHEAD_BYTES);
+                prefetch.start();
+                ObjectFile::open(bucket, name, Some(prefetch)).map(|file| Box::new(file) as _)
+            }
         };
         let file = file.map_err(BackupError::io("read", &path))?;
         let (mut buffer, mut bytes, mut crc) = (vec![0; READ_BYTES], 0, 0);

@@ -25,6 +25,7 @@ mod name;
 mod parallel;
 mod partial;
 mod place;
+mod prefetch;
 mod reader;
 mod repository;
 mod snapshot;

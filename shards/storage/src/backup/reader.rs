@@ -7,7 +7,10 @@
 use super::chain::Chain;
 use super::disk::BackupDisk;
 use super::error::BackupError;
+use super::manifest::ShardPart;
 use super::medium::Medium;
+use super::parallel::in_parallel;
+use super::prefetch::{Downloaders, Prefetch};
 use crate::limits::{BUCKET_AHEAD_BYTES, SCAN_AHEAD_BYTES};
 use crate::record::Lsn;
 use crate::runs::{Merged, RunName, Source, Tokens, shard_of};
@@ -25,6 +28,8 @@ pub struct ChainReader {
     /// The path of the newest backup.
     path: PathBuf,
     merged: Merged<BackupDisk>,
+    /// For object storage, the first file of each shard of each backup, until the first record is read.
+    cold: Vec<Source<BackupDisk>>,
     /// The paths of the sorted files that are being merged, indexed by file number.
     files: Vec<PathBuf>,
     /// The paths of the files that are missing, cannot be opened, or belong to another backup.
@@ -62,46 +67,77 @@ impl Losses {
     }
 }
 
+/// A file of the chain that is about to be opened.
+struct Wanted<'a> {
+    disk: BackupDisk,
+    part: &'a ShardPart,
+    index: usize,
+    path: PathBuf,
+    tokens: Tokens,
+    /// True if no earlier file of `part` is read.
+    is_first: bool,
+}
+
+/// Lists the files of `chain` that overlap `tokens`, oldest backup first. In object storage, each shard of each backup
+/// gets a share of the read-ahead in proportion to its size, because all are read at the same rate of tokens.
+fn files_of(chain: &Chain, tokens: Tokens) -> Vec<Wanted<'_>> {
+    let downloaders = match chain.repository.medium() {
+        Medium::Directory(_) => None,
+        Medium::Bucket(bucket) => Some(Downloaders::new(bucket)),
+    };
+    let all_bytes: f64 = chain.links().iter().map(|link| link.bytes() as f64).sum();
+    let mut files = Vec::new();
+    for (link, part) in chain.links().iter().flat_map(|link| link.shards.iter().map(move |part| (link, part))) {
+        let share = part.runs.iter().map(|file| file.bytes as f64).sum::<f64>() / all_bytes.max(1.0);
+        let (mut disk, before) = (chain.disk_of(link), files.len());
+        disk.prefetch =
+            downloaders.as_ref().map(|shared| Prefetch::new(shared, (share * BUCKET_AHEAD_BYTES as f64) as u64));
+        for (index, file) in part.runs.iter().enumerate() {
+            let Some(tokens) = tokens.and(Tokens { from: file.from, to: file.to }) else { continue };
+            let path = chain.repository.backup_path(&link.id).join(&file.name);
+            files.push(Wanted { disk: disk.clone(), part, index, path, tokens, is_first: files.len() == before });
+        }
+    }
+    files
+}
+
+/// Reads the first record of `source`, which fills its read-ahead.
+fn warm(source: &Source<BackupDisk>) -> io::Result<()> {
+    let mut merged = Merged::new([source.clone()], 0);
+    merged.next()?.map_or(Ok(()), |first| merged.record(&first).map(drop))
+}
+
 impl ChainReader {
-    pub(super) fn open(chain: &Chain) -> Result<ChainReader, BackupError> {
-        let newest = chain.newest();
-        let (mut runs, mut files, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+    pub(super) fn open(chain: &Chain, tokens: Tokens) -> Result<ChainReader, BackupError> {
+        let wanted: Vec<(u32, Wanted<'_>)> = (0..).zip(files_of(chain, tokens)).collect();
+        let opened = in_parallel(&wanted, |(number, file)| {
+            file.disk.open_run(file.part, file.index, RunName { number: *number, ..RunName::at(1) })
+        });
+        let (mut runs, mut cold, mut files, mut missing) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let mut unusable = BTreeSet::new();
-        for manifest in chain.links() {
-            let (disk, directory) = (chain.disk_of(manifest), chain.repository.backup_path(&manifest.id));
-            for (shard, part) in manifest.shards.iter().enumerate() {
-                for (index, file) in part.runs.iter().enumerate() {
-                    let (path, number) = (directory.join(&file.name), files.len() as u32);
-                    let (name, tokens) =
-                        (RunName { number, ..RunName::at(1) }, Tokens { from: file.from, to: file.to });
-                    match disk.open_run(part, index, name) {
-                        Ok(run) => runs.push(Source { run: Arc::new(run), tokens: vec![tokens] }),
-                        Err(error) => {
-                            let what = BackupError::io("open", &path)(error).damage()?;
-                            let (tokens, keys) = ((file.from, file.to), Some(file.records));
-                            let wound = Wound::of_store(tokens, Lsn(part.upto), keys, &what, unix_seconds());
-                            missing.push((shard, wound));
-                            unusable.insert(path.clone());
-                        }
-                    }
-                    files.push(path);
+        for ((_, Wanted { disk, part, index, path, tokens, is_first }), run) in wanted.into_iter().zip(opened) {
+            disk.prefetch.iter().for_each(|prefetch| prefetch.start());
+            match run {
+                Ok(run) => {
+                    let source = Source { run: Arc::new(run), tokens: vec![tokens] };
+                    cold.extend((is_first && disk.prefetch.is_some()).then(|| source.clone()));
+                    runs.push(source);
+                }
+                Err(error) => {
+                    let what = BackupError::io("open", &path)(error).damage()?;
+                    let (tokens, keys) = ((tokens.from, tokens.to), Some(part.runs[index].records));
+                    missing.push((part.shard, Wound::of_store(tokens, Lsn(part.upto), keys, &what, unix_seconds())));
+                    unusable.insert(path.clone());
                 }
             }
+            files.push(path);
         }
+        let newest = chain.newest();
         let (vnode_bits, path) = (newest.vnode_bits, chain.repository.backup_path(&newest.id));
         let wounds = newest.shards.iter().map(|part| part.wounds.clone()).collect();
-        let ahead_bytes = match chain.repository.medium() {
-            Medium::Directory(_) => SCAN_AHEAD_BYTES,
-            Medium::Bucket(_) => {
-                // Each shard of each backup in the chain needs two read-ahead buffers: one for its records and one for
-                // its key index.
-                let buffers = 2 * chain.links().len() * newest.shards.len();
-                (BUCKET_AHEAD_BYTES / buffers).clamp(SCAN_AHEAD_BYTES, BUCKET_AHEAD_BYTES / 8)
-            }
-        };
-        let merged = Merged::new(runs, ahead_bytes);
-        let mut reader = ChainReader { path, merged, files, unusable, vnode_bits, wounds, losses: Losses::default() };
-        missing.into_iter().for_each(|(shard, wound)| reader.lose(shard, wound));
+        let (merged, losses) = (Merged::new(runs, SCAN_AHEAD_BYTES), Losses::default());
+        let mut reader = ChainReader { path, merged, cold, files, unusable, vnode_bits, wounds, losses };
+        missing.into_iter().for_each(|(shard, wound)| reader.lose(shard.into(), wound));
         Ok(reader)
     }
 
@@ -137,6 +173,10 @@ impl ChainReader {
     /// # Errors
     /// An I/O error other than damage.
     pub fn next_entry(&mut self) -> Result<Option<ScanEntry>, BackupError> {
+        if !self.cold.is_empty() {
+            // The merge would wait for these files one by one. It meets and reports any error again.
+            drop(in_parallel(&core::mem::take(&mut self.cold), warm));
+        }
         loop {
             let newest = self.merged.next().map_err(BackupError::io("read", &self.path))?;
             for gap in core::mem::take(&mut self.merged.gaps) {
