@@ -12,6 +12,7 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
 use super::merged::{Merged, Restored, Selection, now};
+use super::slice::Slice;
 use crate::cli::text::ttl_word;
 use crate::cli::{Exit, Failure, bar_of, eprint_line};
 use crate::config::keyspaces::policy_word;
@@ -41,6 +42,7 @@ pub(super) fn check(
     keyspaces: &Keyspaces,
     chains: &[Chain],
     selection: &Selection<'_>,
+    slice: Slice,
     is_fitted: bool,
 ) -> Result<(), Failure> {
     let rules = chains.iter().map(Chain::newest).flat_map(|manifest| {
@@ -55,7 +57,7 @@ pub(super) fn check(
     if !rules.values().any(|rule| may_misfit(keyspaces, rule)) {
         return Ok(());
     }
-    let mut merged = Merged::open(chains, selection)?;
+    let mut merged = Merged::open(chains, selection, slice)?;
     let bar = bar_of(merged.records, "comparing with the keyspaces {bar:40} {pos}/{len} records {eta} left");
     let mut found: BTreeMap<Vec<u8>, Misfits> = BTreeMap::new();
     while let Some(next) = merged.next()? {

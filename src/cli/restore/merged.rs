@@ -14,6 +14,7 @@ use rondo_protocol::view::ConflictPolicy;
 use rondo_storage::backup::{BackupManifest, Chain, ChainReader, Losses};
 use rondo_storage::sorted_store::ScanEntry;
 
+use super::slice::Slice;
 use crate::cli::{Exit, Failure};
 use crate::config::keyspaces::parse_policy;
 
@@ -47,16 +48,16 @@ pub(super) struct Merged {
     policies: HashMap<Vec<u8>, ConflictPolicy>,
     /// For a single-keyspace restore, the keyspace's name in the backup and the name under which it is restored.
     only: Option<(String, String)>,
-    /// The total number of records in all backups. A key may appear in several backups, so this is an upper bound on
-    /// the number of keys.
+    /// The total number of records in all backups, or the share of one slice. A key may appear in several backups, so
+    /// this is an upper estimate of the number of keys.
     pub(super) records: u64,
     pub(super) read: u64,
     arena: BytesMut,
 }
 
 impl Merged {
-    /// Opens every backup chain (a backup and its parents), positioned at its first key.
-    pub(super) fn open(chains: &[Chain], selection: &Selection<'_>) -> Result<Merged, Failure> {
+    /// Opens every backup chain (a backup and its parents), positioned at its first key in `slice`.
+    pub(super) fn open(chains: &[Chain], selection: &Selection<'_>, slice: Slice) -> Result<Merged, Failure> {
         let cluster = chains.first().map(|chain| chain.newest().cluster.clone()).unwrap_or_default();
         if let Some(other) = chains.iter().map(Chain::newest).find(|manifest| manifest.cluster != cluster) {
             let text =
@@ -70,12 +71,13 @@ impl Merged {
                 Selection::All => None,
                 Selection::One { name, new_name } => Some((name.to_owned(), new_name.to_owned())),
             },
-            records: chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum(),
+            records: chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum::<u64>()
+                / u64::from(slice.count),
             read: 0,
             arena: BytesMut::new(),
         };
         for chain in chains {
-            let mut reader = chain.read()?;
+            let mut reader = chain.read_tokens(slice.tokens())?;
             let head = reader.next_entry()?;
             merged.sources.push((reader, head));
         }

@@ -8,6 +8,7 @@ mod lost;
 mod merged;
 mod put;
 mod settings;
+mod slice;
 mod staging;
 mod tally;
 
@@ -27,6 +28,7 @@ use super::{admin_port, eprint_line};
 use crate::backups::{ChosenBackup, find_backup};
 use merged::Selection;
 use settings::{Destination, Settings, restore_keyspace};
+use slice::Slice;
 
 pub(crate) const HELP: &str = "Examples:
   rondo backup restore s3://acme-backups/rondo latest --cluster --admin-port /var/lib/rondo/admin.sock
@@ -83,6 +85,9 @@ pub(crate) struct RestoreArguments {
     /// Restore the keyspace given by --keyspace under this name
     #[arg(long = "as", value_name = "NAME", requires = "keyspace")]
     new_name: Option<String>,
+    /// Restore only slice I of N equal slices of the keys, so that N machines can share a restore
+    #[arg(long, value_name = "I/N", conflicts_with = "to_data")]
+    slice: Option<Slice>,
     /// The admin port or socket, for creating keyspaces and users [env: RONDO_ADMIN] [default: that of the node at
     /// --addr]
     #[arg(long, value_name = "ADDR", value_parser = parse_address)]
