@@ -5,6 +5,7 @@ extern crate rondo_time_limit;
 
 mod artifacts;
 mod backup;
+mod backup_faults;
 mod backup_schedule;
 mod cli;
 mod client_cache;

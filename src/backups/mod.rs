@@ -5,6 +5,8 @@
 mod choice;
 mod common;
 mod directory;
+#[cfg(test)]
+mod history_tests;
 mod location;
 mod record;
 pub(crate) mod retention;

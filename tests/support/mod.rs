@@ -9,6 +9,7 @@ pub mod backup;
 pub mod browser;
 pub mod certificates;
 pub mod dev;
+pub mod faulty_s3;
 pub mod grpc;
 pub mod http;
 pub mod python;

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use core::ops::ControlFlow;
 use proptest::prelude::*;
 use rondo_storage::backup::{
-    BackupCoverage, BackupError, BackupManifest, Chain, CoverKeyspace, CoverMember, Losses, Medium, Repository,
-    ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
+    BackupCoverage, BackupError, BackupManifest, Bucket, Chain, CoverKeyspace, CoverMember, ListedFile, Losses, Medium,
+    MultipartUpload, Repository, ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
 };
 use rondo_storage::testing::{MemoryBucket, table_of};
 use rondo_storage::{
@@ -16,9 +16,11 @@ use rondo_storage::{
 };
 use std::collections::BTreeMap;
 use std::fs;
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 use tempfile::TempDir;
 
 const BITS: u8 = 2;
@@ -570,5 +572,83 @@ fn a_run_that_vanished_from_the_store_is_a_loss_and_its_keys_are_not_recorded_as
         let wounds = increment.shards[0].wounds.clone();
         check_what_is_left(&node.contents, &left, &Losses { wounds, ..Losses::default() });
         assert!(increment.shards[0].runs.iter().all(|run| run.records <= 15), "only keys from 20 on: {increment:?}");
+    }
+}
+
+/// A bucket with larger runs that counts its downloads. Large reads wait until four of them are in flight, once.
+#[derive(Debug, Default)]
+struct DistantBucket {
+    objects: Arc<MemoryBucket>,
+    /// The bytes that were read, and the number of large reads that must still begin before any returns.
+    reads: Mutex<(u64, usize)>,
+    begun: Condvar,
+}
+
+impl DistantBucket {
+    /// Returns the bytes that `work` downloads.
+    fn download(&self, at_once: usize, work: impl FnOnce()) -> u64 {
+        *self.reads.lock().expect("no panic") = (0, at_once);
+        work();
+        self.reads.lock().expect("no panic").0
+    }
+}
+
+impl Bucket for DistantBucket {
+    fn url(&self) -> &str {
+        self.objects.url()
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<ListedFile>> {
+        self.objects.list(prefix)
+    }
+
+    fn read(&self, name: &str, range: core::ops::Range<u64>) -> io::Result<(Bytes, u64)> {
+        let (bytes, length) = self.objects.read(name, range)?;
+        let mut reads = self.reads.lock().expect("no panic");
+        reads.0 += bytes.len() as u64;
+        if 100_000 < bytes.len() {
+            reads.1 = reads.1.saturating_sub(1);
+            self.begun.notify_all();
+            let waited = self.begun.wait_timeout_while(reads, Duration::from_secs(60), |reads| 0 < reads.1);
+            assert!(!waited.expect("no panic").1.timed_out(), "each request waits for the one before it");
+        }
+        Ok((bytes, length))
+    }
+
+    fn write(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+        self.objects.write(name, bytes)
+    }
+
+    fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>> {
+        self.objects.clone().begin_upload(name)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.objects.remove(name)
+    }
+
+    fn part_and_run_bytes(&self) -> (usize, u64) {
+        (self.objects.part_and_run_bytes().0, 3 << 20)
+    }
+}
+
+#[test]
+fn a_bucket_is_read_once_with_several_requests_in_flight_and_an_increment_reads_little() {
+    for keyring in [keyring(), rondo_storage::Keyring::of_test()] {
+        let (mut node, bucket) = (Node::new(), Arc::new(DistantBucket::default()));
+        node.repository = Repository::create(Medium::Bucket(bucket.clone()), &keyring, CLUSTER).expect("empty");
+        node.write((0..3000).map(|n| (n, vec![n as u8; 3000])));
+        let full = node.back_up(&[]);
+        node.write((0..3000).step_by(7).map(|n| (n, vec![1; 3000])));
+        let for_increment = bucket.download(0, || {
+            let chain = Chain::resolve(&node.repository, &full.id).expect("a chain");
+            assert_eq!(chain.why_no_increment(0).expect("readable"), None);
+            node.back_up(&[]);
+        });
+        assert!(for_increment < full.bytes() / 8, "{for_increment} of {}", full.bytes());
+        let (last, stored) = (&node.made[1], node.made.iter().map(BackupManifest::bytes).sum::<u64>());
+        let read = bucket.download(4, || assert!(node.read(&last.id) == (node.contents.clone(), Losses::default())));
+        assert!(read < stored + stored / 8, "{read} of {stored}");
+        assert!(verify_backup(&node.repository, &full.id, &mut |_| ()).is_sound());
     }
 }

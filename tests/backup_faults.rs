@@ -1,0 +1,208 @@
+//! Backups, pruning and restores with faulty object storage, damaged files, and copied data directories. A command
+//! either does what it says, or exits with an error that names the cause.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::Value;
+
+use crate::support::TestCluster;
+use crate::support::backup::options;
+use crate::support::faulty_s3::{FaultyS3, S3Fault};
+use crate::support::shell::{Shell, first_word};
+
+const CREATE: &str = "rondo backup create --cluster --to PLACE";
+const KEYS: u64 = 40;
+
+/// Starts one node whose backups go to a faulty server.
+fn node_with_s3() -> (TestCluster, Shell, FaultyS3) {
+    let (mut cluster, s3) = (TestCluster::lay_out(1, 1), FaultyS3::start());
+    let environment = s3.environment();
+    cluster.configure("vnode-bits = 4\n");
+    cluster.node(0).launch_under(&[&["env"][..], &environment.each_ref().map(String::as_str)].concat());
+    cluster.init();
+    let mut shell = Shell::beside(&cluster);
+    shell.environment.extend(environment);
+    shell.define("PLACE", "s3://bucket/shop");
+    (cluster, shell, s3)
+}
+
+fn put_all(cluster: &TestCluster, value: &str) {
+    let client = cluster.connect();
+    for key in 0..KEYS {
+        client.put(&format!("k{key}"), value.to_owned(), &options("default")).expect("stored");
+    }
+}
+
+/// Restores into the cluster that the backup is of, and returns whether that succeeded. A restore must never bring an
+/// old value, and must find every key if it succeeds.
+#[track_caller]
+fn restores(shell: &Shell, id: &str, when: &str) -> bool {
+    let (code, said) = shell.try_run(&format!("rondo backup restore PLACE {id} --json"));
+    let told = serde_json::Deserializer::from_str(&said).into_iter::<Value>().next().and_then(Result::ok);
+    let count = |field: &str| told.as_ref().and_then(|told| told[field].as_u64()).unwrap_or(0);
+    assert!(count("restored") + count("left_alone") == 0 && (code != 0 || count("already") == KEYS), "{when}: {said}");
+    code == 0
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_passing_fault_at_every_request_fails_no_backup_pruning_or_restore() {
+    let (cluster, shell, s3) = node_with_s3();
+    let faults =
+        [S3Fault::LostAnswer, S3Fault::Error(404, ""), S3Fault::Error(503, "SlowDown"), S3Fault::Error(429, "")];
+    for (round, fault) in faults.into_iter().enumerate() {
+        // The large values need a multipart upload.
+        put_all(&cluster, &round.to_string().repeat(if fault == S3Fault::LostAnswer { 140_000 } else { 10 }));
+        let mut failed = BTreeSet::new();
+        s3.set_rule(move |request| {
+            let name =
+                format!("{} {} {:?} {:?}", request.method, request.key, request.query, request.headers.get("range"));
+            (!failed.remove(&name) && failed.insert(name)).then_some(fault)
+        });
+        shell.run(&format!("{CREATE} --full"));
+        shell.wait_for("rondo backup prune PLACE --keep 1s", 0, "; 1 kept");
+        assert!(restores(&shell, "latest", &format!("{fault:?}")), "{fault:?}");
+    }
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_wrong_answer_at_any_request_breaks_no_chain_and_restores_nothing_older() {
+    let (cluster, shell, s3) = node_with_s3();
+    for (value, flags) in [("expired", ""), ("full", "--full"), ("increment", "")] {
+        put_all(&cluster, value);
+        shell.run(&format!("{CREATE} {flags}"));
+    }
+    shell.wait_for("rondo backup prune PLACE --keep 1s --dry-run", 0, "1 backups would be removed");
+    let before = s3.objects();
+    let expired = before.keys().next().and_then(|key| key.rsplit_once('/')).expect("the oldest backup").0;
+    for fault in [S3Fault::Error(404, "NoSuchKey"), S3Fault::Error(403, "AccessDenied"), S3Fault::EmptyListing] {
+        for command in ["rondo backup prune PLACE --keep 1s", "restore", CREATE] {
+            for faulty in 0.. {
+                let (requests, when) = (Arc::new(AtomicUsize::new(0)), format!("{command}: {fault:?} at {faulty}"));
+                let counted = Arc::clone(&requests);
+                s3.set_objects(&before);
+                s3.set_rule(move |request| {
+                    let applies = fault != S3Fault::EmptyListing || request.query.contains_key("list-type");
+                    (applies && counted.fetch_add(1, Ordering::SeqCst) == faulty).then_some(fault)
+                });
+                let is_done = if command == "restore" {
+                    restores(&shell, "latest", &when)
+                } else {
+                    shell.try_run(command).0 == 0
+                };
+                s3.set_rule(|_| None);
+                let after = s3.objects();
+                let mut needed = before.keys().filter(|key| !key.starts_with(expired));
+                assert!(needed.all(|key| after.contains_key(key)), "{when}: {:?}", after.keys());
+                assert!(!(is_done && command == CREATE) || restores(&shell, "latest", &when), "{when}");
+                if requests.load(Ordering::SeqCst) <= faulty {
+                    assert!(is_done && 2 < faulty, "{when}");
+                    break;
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn object_lock_works_and_other_refusals_name_their_cause() {
+    let (cluster, shell, s3) = node_with_s3();
+    s3.set_rule(|request| {
+        let lacks_checksum = request.method == "PUT" && !request.headers.contains_key("x-amz-checksum-sha256");
+        lacks_checksum.then_some(S3Fault::Error(400, "InvalidRequest"))
+    });
+    shell.run(CREATE);
+    // The first write of this backup is a part of an upload.
+    put_all(&cluster, &"x".repeat(140_000));
+    shell.run(CREATE);
+    assert!(restores(&shell, "latest", "Object Lock"));
+    let newest = s3.objects().into_keys().rfind(|key| key.ends_with("manifest")).expect("a backup");
+    s3.set_rule(move |request| (request.key == newest).then_some(S3Fault::Error(403, "AccessDenied")));
+    shell.expect("rondo backup restore PLACE latest", 5, "is unreadable: cannot read");
+    for (status, code, words) in
+        [(400, "ExpiredToken", "token has expired"), (403, "InvalidObjectState", "is archived")]
+    {
+        s3.set_rule(move |request| {
+            (request.method == "GET" && request.key.ends_with(".run")).then_some(S3Fault::Error(status, code))
+        });
+        assert!(!shell.expect("rondo backup restore PLACE latest", 2, words).contains("disk"));
+    }
+    shell.expect(CREATE, 0, "is archived");
+    s3.set_rule(|_| None);
+    assert!(restores(&shell, "latest", "after the archived parent"));
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn each_file_of_a_backup_that_is_removed_emptied_or_swapped_is_harmless_or_reported() {
+    let cluster = TestCluster::start_with(1, 2, "vnode-bits = 4\n");
+    let mut shell = Shell::beside(&cluster);
+    shell.define("PLACE", "changed");
+    shell.run("rondo put deleted value");
+    put_all(&cluster, "old");
+    shell.run("rondo backup create --cluster --to intact && rondo delete deleted");
+    put_all(&cluster, "new");
+    let id = first_word(&shell.run("rondo backup create --cluster --to intact"));
+    let mut changes = Vec::new();
+    for kind in ["d", "f"] {
+        let found = shell.run(&format!("cd intact && find * -type {kind} | sort"));
+        let paths: Vec<&str> = found.lines().collect();
+        for (index, path) in paths.iter().enumerate() {
+            changes.extend([
+                format!("rm -r {path}"),
+                if kind == "d" { format!("rm {path}/*") } else { format!(": > {path}") },
+            ]);
+            // The neighbour, and the file of the same name in the other backup.
+            let others = [1, 3].into_iter().filter_map(|step| paths.get(index + step));
+            changes.extend(others.map(|other| format!("mv {path} x && mv {other} {path} && mv x {other}")));
+        }
+    }
+    assert!(30 < changes.len(), "{changes:?}");
+    for change in changes {
+        shell.run(&format!("rm -rf changed data && cp -r intact changed && cd changed && {change}"));
+        let is_harmless = !change.contains("Z-n0");
+        let is_restored = [restores(&shell, "latest", &change), restores(&shell, &id, &change)];
+        let others = ["rondo backup verify PLACE", "rondo backup restore PLACE latest --to-data data"];
+        let others = others.map(|command| shell.try_run(command).0 == 0);
+        assert_eq!([is_restored, others], [[is_harmless; 2]; 2], "{change}");
+    }
+}
+
+#[test]
+fn a_copy_of_a_node_stops_backing_up_beside_its_original_and_latest_is_refused() {
+    let mut cluster = TestCluster::start_with(1, 1, "vnode-bits = 4\n");
+    let mut shell = Shell::beside(&cluster);
+    shell.define("PLACE", "backups");
+    put_all(&cluster, "real");
+    shell.run(CREATE);
+    let mut switch = |line: &str| {
+        cluster.node(0).stop();
+        shell.run(line);
+        cluster.node(0).restart();
+    };
+    switch("mv n0 original && cp -a original n0");
+    shell.wait_for("rondo put k0 test", 0, "");
+    shell.expect(CREATE, 0, "the data directory was copied");
+    switch("mv n0 copy && mv original n0");
+    let id = first_word(&shell.run(CREATE));
+    shell.expect("rondo backup restore PLACE latest", 5, "two copies of the data directory");
+    assert!(restores(&shell, &id, "by name"));
+    switch("mv n0 original && mv copy n0");
+    shell.expect(CREATE, 70, "is a copy, and its original still backs up");
+}
+
+#[test]
+fn the_slices_of_a_restore_together_have_each_key_once() {
+    let cluster = TestCluster::start_with(1, 2, "vnode-bits = 4\n");
+    let mut shell = Shell::beside(&cluster);
+    shell.define("PLACE", "backups");
+    put_all(&cluster, "value");
+    shell.run(CREATE);
+    let restore =
+        |slice| shell.run(&format!("rondo backup restore PLACE latest --slice {slice}/3 --json 2> /dev/null"));
+    let keys = [1, 2, 3].map(|slice| serde_json::from_str::<Value>(&restore(slice)).expect("JSON")["already"].as_u64());
+    assert!(keys.iter().all(|keys| Some(0) < *keys) && keys.into_iter().sum::<Option<u64>>() == Some(KEYS), "{keys:?}");
+}
