@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use bytes::Bytes;
-use rondo_protocol::limits::{BATCH_ITEMS_MAX, VALUE_BYTES_MAX};
+use rondo_protocol::limits::{BATCH_ITEMS_MAX, REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::register::Version;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::ConflictPolicy;
@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::connection::Ask;
+use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Changed, Error};
 use crate::limits::BATCH_FRAME_BYTES;
 use crate::metrics::RequestKind;
@@ -37,6 +38,8 @@ struct Open {
     /// The index of the operation in the batch.
     place: usize,
     request: DataRequest,
+    /// The node at which the previous attempt has failed.
+    failed_at: Option<Arc<str>>,
 }
 
 /// Pending operations, grouped for sending. The map key is the first-choice destination (node and shard), the operation
@@ -63,7 +66,7 @@ pub(crate) async fn perform(
     admit: Admit<'_>,
 ) -> Vec<Result<Outcome, Error>> {
     let began_at = Instant::now();
-    let deadline = began_at + options.timeout;
+    let deadline = began_at + options.timeout.min(REQUEST_TIMEOUT_MAX);
     let kinds: Vec<RequestKind> = operations.iter().map(RequestKind::of).collect();
     let results = attempt_all(pool, operations, &kinds, options, deadline, admit).await;
     pool.metrics.count_call(&kinds, &results, began_at.elapsed());
@@ -84,7 +87,7 @@ async fn attempt_all(
         let unanswered = Error::NoAnswer { address: "the cluster".into(), waited: options.timeout };
         results.push(Err(match request_of(operation, options, pool) {
             Ok(request) => {
-                open.push(Open { place, request });
+                open.push(Open { place, request, failed_at: None });
                 unanswered
             }
             Err(wrong) => Error::BadInput(wrong),
@@ -98,21 +101,23 @@ async fn attempt_all(
     let changers: Vec<(u64, u64)> = open.iter().filter_map(changer).collect();
     let mut attempt = 1;
     while !open.is_empty() {
-        let mut sent = JoinSet::new();
-        for chunk in split(pool, core::mem::take(&mut open), attempt) {
+        let (mut chunks, mut sent) = (split(pool, core::mem::take(&mut open), options), JoinSet::new());
+        // A single chunk needs no task.
+        let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
+        for chunk in chunks {
             let pool = pool.clone();
-            sent.spawn(async move {
-                let ask = match &*chunk.items {
-                    [request] => Ask::Data(request.clone()),
-                    items => Ask::Batch { kind: chunk.kind, options: *items[0].options(), items: chunk.items.clone() },
-                };
-                let answer = pool.ask_first(&chunk.targets, ask, deadline).await;
-                (chunk, answer)
-            });
+            sent.spawn(async move { chunk.send(&pool, deadline).await });
         }
         let (mut longest, mut forgotten) = (Duration::ZERO, Vec::new());
-        while let Some(joined) = sent.join_next().await {
-            let Ok((Chunk { places, items, .. }, answer)) = joined else { continue };
+        loop {
+            let (Chunk { places, items, .. }, Attempt { answer, address, .. }) = match only.take() {
+                Some(chunk) => chunk.send(pool, deadline).await,
+                None => match sent.join_next().await {
+                    Some(Ok(ended)) => ended,
+                    Some(Err(_)) => continue,
+                    None => break,
+                },
+            };
             for ((place, request), result) in places.iter().zip(&*items).zip(results_of(answer, items.len())) {
                 let is_read = matches!(request, DataRequest::Get { .. });
                 let was_doubtful =
@@ -120,13 +125,13 @@ async fn attempt_all(
                 match &result {
                     Ok(outcome) => pool.notice_epoch(outcome.receipt().epoch),
                     Err(Error::Refused { refusal: Refusal::NotRemembered, .. }) if !was_doubtful => {
-                        forgotten.push(Open { place: *place, request: request.clone() });
+                        forgotten.push((*place, request.clone()));
                     }
                     Err(error) => {
                         let is_once = matches!(request, DataRequest::Change { .. });
                         let is_repeatable = options.is_repeatable || is_read || is_once;
                         if let Some(after) = pool.retry_after(error, is_repeatable, attempt, deadline) {
-                            open.push(Open { place: *place, request: request.clone() });
+                            open.push(Open { place: *place, request: request.clone(), failed_at: address.clone() });
                             longest = longest.max(after);
                         }
                     }
@@ -139,15 +144,15 @@ async fn attempt_all(
                 }
             }
         }
-        for Open { place, request } in forgotten {
+        for (place, request) in forgotten {
             match look_again(pool, request, options, deadline).await {
-                Ok(request) => open.push(Open { place, request }),
+                Ok(request) => open.push(Open { place, request, failed_at: None }),
                 Err(outcome) => {
                     outcome.into_iter().for_each(|outcome| results[place] = admitted(place, outcome, admit))
                 }
             }
         }
-        if !open.is_empty() {
+        if !open.is_empty() && !longest.is_zero() {
             tokio::time::sleep(longest).await;
         }
         attempt += 1;
@@ -158,6 +163,17 @@ async fn attempt_all(
         .zip(kinds)
         .map(|(result, kind)| result.and_then(|it| it.for_whom(matches!(kind, RequestKind::Change))))
         .collect()
+}
+
+impl Chunk {
+    async fn send(mut self, pool: &Arc<Pool>, deadline: Instant) -> (Chunk, Attempt) {
+        let ask = match &*self.items {
+            [request] => Ask::Data(request.clone()),
+            items => Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone() },
+        };
+        let attempt = pool.ask(&mut self.targets, &ask, deadline).await;
+        (self, attempt)
+    }
 }
 
 /// Asks the `admit` callback whether to keep an outcome, and returns `Busy` if not. The outcome of a successful write
@@ -265,10 +281,26 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
 }
 
 /// Groups operations by target and kind into frames of bounded size.
-fn split(pool: &Pool, open: Vec<Open>, attempt: usize) -> Vec<Chunk> {
+fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options) -> Vec<Chunk> {
+    let routing = pool.routing();
+    let keyspace = routing.keyspaces().iter().find(|keyspace| keyspace.name.as_bytes() == &options.keyspace[..]);
+    // A register stays with its coordinator while that answers, because two coordinators would compete for it.
+    let keyspace = keyspace.filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
+    let equals = keyspace.map_or(0, |keyspace| usize::from(keyspace.replicas));
+    let targets_of = |open: &Open| {
+        let (mut targets, failed_at) = (pool.targets(open.request.key().token()), open.failed_at.as_ref());
+        pool.order(&mut targets, Preference { equals, failed_at, skipped: options.skipped_nodes });
+        targets
+    };
+    if open.len() == 1
+        && let Some(only) = open.pop()
+    {
+        let (kind, targets) = (BatchKind::of(&only.request), targets_of(&only));
+        return vec![Chunk { kind, targets, places: vec![only.place], items: [only.request].into() }];
+    }
     let mut groups = Groups::new();
     for open in open {
-        let targets = pool.targets(open.request.key().token(), attempt);
+        let targets = targets_of(&open);
         let group = (targets.first().cloned(), BatchKind::of(&open.request), open.request.options().ttl);
         groups.entry(group).or_insert_with(|| (targets, Vec::new())).1.push(open);
     }

@@ -2,6 +2,7 @@
 //!
 //! A request is sent to the shard (core) that owns its key. If that node is unreachable, the client tries the next one
 //! on the key's preference list, then any node: every node serves every request, at the cost of an extra hop.
+//! A get that a node answers late is also sent to the next one, and all requests avoid a node that is overdue.
 //! Connections are opened on demand, one per shard, and shared by all clones of a client.
 //!
 //! ```
@@ -40,8 +41,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::batch;
 use crate::cache::{CacheBounds, CacheLookup};
 use crate::connection::Ask;
-use crate::error::{BadInput, Error};
+use crate::error::Error;
 use crate::keys::{self, Keys, KeysWanted};
+use crate::limits::{ANSWER_GRACE, CONNECT_TIMEOUT};
 use crate::login::Login;
 use crate::options::Options;
 use crate::outcome::{Change, Get, Operation, Outcome, Written};
@@ -57,7 +59,7 @@ pub struct Client {
 
 impl Client {
     /// Connects to the first of `addresses` (`HOST:PORT`, any nodes of the cluster) that answers, and learns the
-    /// topology from it.
+    /// topology from it. An address that has not answered within 50 ms does not delay the next one.
     ///
     /// # Errors
     /// `addresses` is empty, or no node answers. In that case the error is that of the last address.
@@ -112,7 +114,8 @@ impl Client {
     }
 
     /// Connects like a sidecar: sends every request first to one node, whichever node owns the key. That node has the
-    /// id `neighbour` and listens at `address`. Other nodes are tried if it refuses a request or is unreachable.
+    /// id `neighbour` and listens at `address`. Other nodes are tried if it refuses a request, is unreachable, or
+    /// has answered nothing for a second.
     ///
     /// Use this in a program that runs next to one node and may be unable to reach the others.
     ///
@@ -264,18 +267,18 @@ impl Client {
     /// Measures the round-trip time to the node at `address`, or to any node if it is `None`.
     ///
     /// # Errors
-    /// The node could not be reached or did not answer.
+    /// The node could not be reached or did not answer. Without an address, that is true of all nodes.
     pub async fn ping(&self, address: Option<&str>) -> Result<Duration, Error> {
-        let target = match address {
-            Some(address) => Target { address: address.into(), shard: None },
-            None => {
-                self.pool.with_any_node(Vec::new()).into_iter().next().ok_or(Error::BadInput(BadInput::NoAddress))?
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        let attempt = match address {
+            Some(address) => {
+                let target = Target { address: address.into(), shard: None };
+                let connection = self.pool.connection_until(&target, deadline + ANSWER_GRACE).await?;
+                self.pool.send(&connection, Ask::Ping, Instant::now() + CONNECT_TIMEOUT).await
             }
+            None => self.pool.ask_any_node(None, &Ask::Ping, deadline).await,
         };
-        let connection = self.pool.connection(&target).await?;
-        let asked_at = Instant::now();
-        connection.ask(Ask::Ping, asked_at + crate::limits::CONNECT_TIMEOUT).await?;
-        Ok(asked_at.elapsed())
+        attempt.answer.map(|_| attempt.round_trip)
     }
 
     /// Returns the client's current copy of the topology.
@@ -289,7 +292,7 @@ impl Client {
     /// # Errors
     /// No node returned the topology.
     pub async fn refresh(&self) -> Result<Arc<Routing>, Error> {
-        self.pool.refresh().await
+        self.pool.refresh(CONNECT_TIMEOUT).await
     }
 
     /// Returns the number of retries left in the retry budget, and the number of retries that it has denied.
@@ -311,7 +314,7 @@ impl Client {
             return Ok(keyspace);
         }
         let unknown = Error::Refused { refusal: Refusal::UnknownKeyspace, retry_after: None };
-        find(self.refresh().await.map_err(Error::of_read)?).ok_or(unknown)
+        find(self.pool.refresh(options.timeout.min(CONNECT_TIMEOUT)).await.map_err(Error::of_read)?).ok_or(unknown)
     }
 
     async fn read(&self, key: Bytes, options: &Options) -> Result<Get, Error> {

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use rondo_protocol::key_list::KeyQuery;
+use rondo_protocol::lateness::Awaited;
 use rondo_protocol::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use rondo_protocol::now;
 use rondo_protocol::watch::FollowerQuery;
@@ -27,6 +28,7 @@ use crate::limits::{
 };
 use crate::login::Login;
 use crate::metrics::{ClientMetrics, OpenConnection};
+use crate::node_health::{NodeHealth, Outstanding};
 use crate::routing::{Routing, Target};
 use crate::session::{Answer, AnyAnswer, NotEncoded, Session, SessionError, WatchReply};
 use crate::tls::{self, ClientTls};
@@ -42,6 +44,17 @@ pub(crate) enum Ask {
     Topology,
 }
 
+impl Ask {
+    /// How soon the answer is due; `None` for a long poll. Batches and listings may take as long as writes.
+    fn awaited(&self) -> Option<Awaited> {
+        match self {
+            Ask::Data(DataRequest::Get { .. }) | Ask::Watch(FollowerQuery::Read(_)) | Ask::Ping => Some(Awaited::Get),
+            Ask::Data(_) | Ask::Batch { .. } | Ask::Keys(_) | Ask::Topology => Some(Awaited::Write),
+            Ask::Watch(FollowerQuery::Changes(_)) => None,
+        }
+    }
+}
+
 /// A request that is queued for sending on a connection, together with the caller that awaits the reply.
 #[derive(Debug)]
 struct Command {
@@ -53,6 +66,7 @@ struct Command {
 #[derive(Debug)]
 struct Waiter {
     deadline: Instant,
+    awaited: Option<Awaited>,
     reply: oneshot::Sender<Result<AnyAnswer, Error>>,
 }
 
@@ -66,11 +80,13 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Opens a connection to `target` and logs in, within [`CONNECT_TIMEOUT`].
+    /// Opens a connection to `target` and logs in, within [`CONNECT_TIMEOUT`]. The connection reports its requests and
+    /// their answers to `health`.
     pub(crate) async fn open(
         target: &Target,
         login: &Login,
         metrics: &ClientMetrics,
+        health: Arc<NodeHealth>,
     ) -> Result<(Connection, Routing), Error> {
         let address = target.address.clone();
         let opening = Opening::shake_hands(target, login);
@@ -85,7 +101,7 @@ impl Connection {
             .ok_or_else(|| unreachable(&address, "the node did not answer the connection handshake"))?;
         let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
-        tokio::spawn(Task::new(opened, address.clone(), queue, metrics.count_connection()).run());
+        tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection()).run());
         Ok((Connection { address, version, commands }, routing))
     }
 
@@ -114,7 +130,7 @@ impl Connection {
     async fn ask_any(&self, ask: Ask, deadline: Instant) -> Result<AnyAnswer, Error> {
         let asked_at = Instant::now();
         let (reply, answer) = oneshot::channel();
-        let command = Command { ask, waiter: Waiter { deadline, reply } };
+        let command = Command { waiter: Waiter { deadline, awaited: ask.awaited(), reply }, ask };
         match tokio::time::timeout_at(deadline, self.commands.send(command)).await {
             Err(_) => return Err(Error::NotSent),
             Ok(Err(_)) => return Err(unreachable(&self.address, "the connection is closed")),
@@ -126,6 +142,10 @@ impl Connection {
             Ok(Err(_)) => Err(lost(&self.address, "the client was shut down")),
             Ok(Ok(answer)) => answer,
         }
+    }
+
+    pub(crate) fn address(&self) -> &Arc<str> {
+        &self.address
     }
 
     pub(crate) fn is_same(&self, other: &Connection) -> bool {
@@ -241,13 +261,20 @@ struct Task {
     /// When bytes last arrived from the server.
     heard_at: Instant,
     latest_deadline: Instant,
+    outstanding: Outstanding,
     _is_counted: OpenConnection,
 }
 
 impl Task {
-    fn new(link: Opening, address: Arc<str>, queue: mpsc::Receiver<Command>, is_counted: OpenConnection) -> Task {
-        let now = Instant::now();
-        Task { link, address, queue, heard_at: now, latest_deadline: now, _is_counted: is_counted }
+    fn new(
+        link: Opening,
+        address: Arc<str>,
+        queue: mpsc::Receiver<Command>,
+        health: Arc<NodeHealth>,
+        is_counted: OpenConnection,
+    ) -> Task {
+        let (now, outstanding) = (Instant::now(), Outstanding::new(health));
+        Task { link, address, queue, heard_at: now, latest_deadline: now, outstanding, _is_counted: is_counted }
     }
 
     async fn run(mut self) {
@@ -255,6 +282,9 @@ impl Task {
             Ok(()) => lost(&self.address, "this client closed the connection"),
             Err(error) => error,
         };
+        if !self.queue.is_closed() {
+            self.outstanding.on_lost(Instant::now());
+        }
         for waiter in self.link.session.close() {
             let _ = waiter.reply.send(Err(error.clone()));
         }
@@ -290,20 +320,25 @@ impl Task {
 
     /// Encodes `first` and further queued requests, and sends them with one write.
     fn take(&mut self, first: Command) -> Result<(), Error> {
-        self.encode(first);
+        let now = Instant::now();
+        if self.link.session.in_flight() == 0 {
+            // The deadlines of answered requests must not postpone the end of a silent connection.
+            self.latest_deadline = now;
+        }
+        self.encode(first, now);
         while self.link.session.has_room() && self.link.out.len() < WRITE_BYTES_MAX {
             let Ok(command) = self.queue.try_recv() else { break };
-            self.encode(command);
+            self.encode(command, now);
         }
         self.write()
     }
 
-    fn encode(&mut self, Command { ask, waiter }: Command) {
+    fn encode(&mut self, Command { ask, waiter }: Command, now: Instant) {
         if waiter.reply.is_closed() {
             return;
         }
         self.latest_deadline = self.latest_deadline.max(waiter.deadline);
-        let until = self.link.clock(waiter.deadline);
+        let (until, awaited) = (self.link.clock(waiter.deadline), waiter.awaited);
         let (session, out) = (&mut self.link.session, &mut self.link.out);
         let asked = match &ask {
             Ask::Data(request) => session.request(request, until, waiter, out),
@@ -314,7 +349,7 @@ impl Task {
             Ask::Topology => session.topology(waiter, out),
         };
         let (waiter, reason) = match asked {
-            Ok(_) => return,
+            Ok(_) => return awaited.into_iter().for_each(|kind| self.outstanding.on_request(kind, now)),
             Err(NotEncoded::Full(waiter)) => (waiter, "too many requests are in flight on the connection".to_owned()),
             Err(NotEncoded::NotOpen(waiter)) => (waiter, "the connection has failed".to_owned()),
             Err(NotEncoded::TooLong(waiter, error)) => (waiter, error.to_string()),
@@ -334,7 +369,10 @@ impl Task {
         let now = self.link.clock(self.heard_at);
         loop {
             match self.link.session.next_answer(now) {
-                Ok(Some((waiter, answer))) => hand_over(waiter, answer, &self.address),
+                Ok(Some((waiter, answer))) => {
+                    waiter.awaited.into_iter().for_each(|kind| self.outstanding.on_answer(kind, self.heard_at));
+                    hand_over(waiter, answer, &self.address);
+                }
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(self.failure(error)),
             }

@@ -8,6 +8,7 @@ use rondo_protocol::limits::{KEY_BYTES_MAX, KEY_PAGE_KEYS_MAX};
 use tokio::time::Instant;
 
 use crate::connection::Ask;
+use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Error};
 use crate::options::Options;
 use crate::outcome::{Get, Outcome};
@@ -77,10 +78,13 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
     let query = KeyQuery { keyspace, options: options.on_the_wire(), cursor, prefix, keys_max };
     let deadline = Instant::now() + options.timeout;
     pool.deposit();
-    let mut attempt = 1;
+    let (ask, mut attempt, mut failed_at) = (Ask::Keys(query), 1, None);
     loop {
-        let targets = pool.targets(cursor.token(), attempt);
-        let error = match pool.ask_first(&targets, Ask::Keys(query.clone()), deadline).await {
+        let mut targets = pool.targets(cursor.token());
+        pool.order(&mut targets, Preference { failed_at: failed_at.as_ref(), ..Preference::default() });
+        let Attempt { answer, address, .. } = pool.ask(&mut targets, &ask, deadline).await;
+        failed_at = address;
+        let error = match answer {
             Ok(Answer::Data(Ok(Outcome::Get(Get { values, context, .. })))) => {
                 let next = core::str::from_utf8(context.as_bytes()).ok().and_then(|next| next.parse().ok());
                 return Ok(Keys { keys: values, next: next.filter(|next: &KeyCursor| !next.is_end()) });

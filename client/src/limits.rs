@@ -20,15 +20,22 @@ pub const ANSWER_GRACE: Duration = Duration::from_millis(250);
 /// Timeout for detecting a dead connection. It is dead once replies are this long overdue and no bytes have arrived for
 /// this long.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// How long the client avoids an address after a connection to it failed or was lost. An avoided address is tried after
-/// all others. If the connection was rejected, the address is not tried at all during this period.
-///
-/// After a request times out, the address is avoided for this period or for as long as the caller waited, whichever is
-/// longer.
+/// Time between two attempts to connect to a node that is down. They run in the background, while requests try that node
+/// last. If the connection was rejected, requests do not try the node at all during this time.
 pub const ADDRESS_SHUNNED: Duration = Duration::from_secs(1);
-/// Longest time for which the client avoids an unreachable address, by trying all others first. The time doubles with
-/// each failure up to this limit, because each connection attempt can delay a caller by [`CONNECT_TIMEOUT`].
+/// Not used by the client. It remains for programs that name it.
+#[doc(hidden)]
 pub const ADDRESS_SHUNNED_MAX: Duration = Duration::from_secs(30);
+/// A node is silent when it is overdue by this time, and has answered nothing for as long. A get then goes to another
+/// node whatever the budget for hedges, so it is well above the pauses of a healthy node. It is also the time that a
+/// write waits for a connection before it tries another node as well.
+pub const NODE_SILENT_AFTER: Duration = Duration::from_millis(50);
+/// In a distant or slow cluster, a node is silent after this multiple of the average latency of gets.
+pub const NODE_SILENT_AFTER_GETS: u32 = 4;
+/// Replaces [`NODE_SILENT_AFTER`] for a client that runs beside one node, and may be unable to reach the others.
+pub const NEIGHBOUR_SILENT_AFTER: Duration = Duration::from_secs(1);
+/// Longest hedge delay of a batch of gets or a listing. Below it, a batch waits one hedge delay for each item.
+pub const BATCH_HEDGE_DELAY_MAX: Duration = Duration::from_millis(250);
 /// How often the client refreshes its estimate of a node's clock. In this time the estimate can drift by up to 5 ms.
 pub const CLOCK_AGE_MAX: Duration = Duration::from_secs(5);
 /// Minimum interval between automatic topology refreshes.

@@ -25,6 +25,7 @@ use crate::error::Error;
 use crate::limits::{LEASE_MARGIN, LEASE_MAX, LEASE_MIN, LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX, RENEWAL_RETRY_AFTER};
 use crate::options::Options;
 use crate::outcome::Context;
+use crate::race::Race;
 use crate::retry::Backoff;
 use crate::watch::{Watch, WatchEvent};
 
@@ -47,7 +48,7 @@ pub struct Lock {
 }
 
 /// The state that one client needs to acquire, renew and release a lock.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Lease {
     client: Client,
     key: Bytes,
@@ -237,6 +238,27 @@ impl Lease {
         Ok(is_held.then(|| sent_at + (self.duration - LEASE_MARGIN)))
     }
 
+    /// Like `renew`, but sends a further renewal to the next node after each `patience` without a success.
+    ///
+    /// Renewals may overlap: each holds only while the register names this holder, and its lease begins when it is
+    /// applied. So a late one neither revives a released lock nor shortens the lease.
+    async fn renew_at_any_node(&self, patience: Duration) -> Result<Option<Instant>, Error> {
+        let renew = async |skipped_nodes| {
+            Lease { options: Options { skipped_nodes, ..self.options.clone() }, ..self.clone() }.renew().await
+        };
+        let (mut race, mut skipped_nodes) = (Race::new(), 0);
+        loop {
+            race.start(skipped_nodes, renew(skipped_nodes));
+            let next_at = Instant::now() + patience;
+            while let Some((_, renewed)) = race.next(Some(next_at)).await {
+                if renewed.is_ok() || race.is_empty() {
+                    return renewed;
+                }
+            }
+            skipped_nodes += 1;
+        }
+    }
+
     /// Renews the lease until the lock is lost or the `released` channel fires. On release, deletes the lock's key unless
     /// it belongs to another holder.
     async fn hold(
@@ -270,7 +292,7 @@ impl Lease {
             let renewed = tokio::select! {
                 biased;
                 () = sleep_until(until) => return,
-                renewed = async { sleep(pause).await; self.renew().await } => renewed,
+                renewed = async { sleep(pause).await; self.renew_at_any_node(interval / 2).await } => renewed,
             };
             pause = match renewed {
                 Ok(None) => return,

@@ -13,6 +13,7 @@ use crate::outcome::{Operation, Outcome};
 const REQUESTS: &str = "rondo_client_requests_total";
 const ERRORS: &str = "rondo_client_errors_total";
 const RETRIES: &str = "rondo_client_retries_total";
+const HEDGES: &str = "rondo_client_hedges_total";
 const LATENCY: &str = "rondo_client_latency_seconds";
 const CONNECTIONS: &str = "rondo_client_connections";
 const CONNECTIONS_OPENED: &str = "rondo_client_connections_opened_total";
@@ -76,6 +77,7 @@ pub(crate) struct ClientMetrics {
     latencies: [Histogram; KINDS.len()],
     batch_latency: Histogram,
     retries: Counter,
+    hedges: Counter,
     connections: Gauge,
     connections_opened: Counter,
 }
@@ -94,6 +96,7 @@ impl ClientMetrics {
             latencies: KINDS.map(latency),
             batch_latency: latency("batch"),
             retries: metrics::counter!(RETRIES),
+            hedges: metrics::counter!(HEDGES),
             connections: metrics::gauge!(CONNECTIONS),
             connections_opened: metrics::counter!(CONNECTIONS_OPENED),
         }
@@ -120,6 +123,10 @@ impl ClientMetrics {
         self.retries.increment(1);
     }
 
+    pub(crate) fn count_hedge(&self) {
+        self.hedges.increment(1);
+    }
+
     /// Counts a connection as open until the returned guard is dropped.
     pub(crate) fn count_connection(&self) -> OpenConnection {
         self.connections_opened.increment(1);
@@ -142,6 +149,7 @@ fn describe() {
     metrics::describe_counter!(REQUESTS, Unit::Count, "Completed operations, by outcome");
     metrics::describe_counter!(ERRORS, Unit::Count, "Operations that have failed, by reason");
     metrics::describe_counter!(RETRIES, Unit::Count, "Operations that were retried");
+    metrics::describe_counter!(HEDGES, Unit::Count, "Reads that were sent to a further node because one was late");
     metrics::describe_histogram!(LATENCY, Unit::Seconds, "Time from a call to its result, all attempts included");
     metrics::describe_gauge!(CONNECTIONS, Unit::Count, "Open connections");
     metrics::describe_counter!(CONNECTIONS_OPENED, Unit::Count, "Connections that were opened");

@@ -28,6 +28,8 @@ pub struct Options {
     pub(crate) max_staleness: Duration,
     pub(crate) is_watched: bool,
     pub(crate) ttl: Option<Duration>,
+    /// How many of the key's nodes the first attempt skips.
+    pub(crate) skipped_nodes: usize,
 }
 
 impl Default for Options {
@@ -42,6 +44,7 @@ impl Default for Options {
             max_staleness: Duration::ZERO,
             is_watched: false,
             ttl: None,
+            skipped_nodes: 0,
         }
     }
 }
@@ -75,7 +78,8 @@ impl Options {
     }
 
     /// Sets the total timeout, including retries: greater than zero and at most 60 s; default 5 s. The deadline is sent
-    /// with the request, and the cluster starts no work on it afterwards.
+    /// with the request, and the cluster starts no work on it afterwards. A request that was sent waits up to 250 ms
+    /// longer for the node's own report of the timeout.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Options {
         self.timeout = timeout;

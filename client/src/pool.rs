@@ -6,26 +6,27 @@ use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use ahash::AHashMap;
+use rondo_protocol::lateness::Awaited;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::Token;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::cache::Cache;
 use crate::connection::{Ask, Connection, unreachable};
-use crate::error::{BadInput, Error, NotOpened};
+use crate::dispatch::{Attempt, GetTimes};
+use crate::error::{BadInput, Error};
 use crate::limits::{
-    ADDRESS_SHUNNED, ADDRESS_SHUNNED_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, REFRESH_INTERVAL_MIN,
-    WATCH_CONNECTIONS_PER_SHARD_MAX, WATCHES_PER_CONNECTION_MAX,
+    CONNECT_TIMEOUT, CONNECTIONS_MAX, NODE_SILENT_AFTER, REFRESH_INTERVAL_MIN, WATCH_CONNECTIONS_PER_SHARD_MAX,
+    WATCHES_PER_CONNECTION_MAX,
 };
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
-use crate::retry::{RetryBudget, RetryPolicy};
+use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
+use crate::place::{ConnectionSlot, Place, SlotContent};
+use crate::race::Race;
+use crate::retry::{RetryBudget, RetryPolicy, is_refused_by_one_node};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
-
-/// A shared slot for the connection to one shard of a node; `None` until it is opened. The first caller opens the
-/// connection while the others wait on the mutex.
-pub(crate) type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -41,8 +42,9 @@ pub(crate) struct Pool {
     /// The dedicated connections for long polls (`CHANGES` requests) of watches and feeds, by node and shard. Each
     /// pending long poll holds a clone of its connection's `Place`, so the reference count shows the load.
     watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
-    /// Addresses that recently failed or timed out.
-    shunned: Mutex<AHashMap<Arc<str>, Shunned>>,
+    /// The health of each address that was used.
+    health: Mutex<AHashMap<Arc<str>, Arc<NodeHealth>>>,
+    pub(crate) get_times: Mutex<GetTimes>,
     routing: RwLock<Arc<Routing>>,
     refreshed_at: Mutex<Option<Instant>>,
     budget: Mutex<RetryBudget>,
@@ -50,16 +52,6 @@ pub(crate) struct Pool {
     /// number to detect duplicate writes.
     changers: Mutex<Vec<(u64, u64)>>,
     pub(crate) started_at: Instant,
-}
-
-/// The penalty for an address that recently failed. Until the penalty expires, the address is tried after all others.
-#[derive(Debug)]
-struct Shunned {
-    until: Instant,
-    time: Duration,
-    /// The error to return, without reconnecting, while this address is avoided. It is set only if the node refused the
-    /// login or the client refused to use the node.
-    rejection: Option<Error>,
 }
 
 impl Pool {
@@ -72,36 +64,28 @@ impl Pool {
         policy: RetryPolicy,
     ) -> Result<Pool, Error> {
         let metrics = ClientMetrics::new();
-        let mut last = Error::BadInput(BadInput::NoAddress);
-        for address in &seeds {
-            let target = Target { address: address.clone(), shard: None };
-            match Connection::open(&target, &login, &metrics).await {
-                Ok((connection, routing)) => {
-                    let place = Place::new(Some(connection).into());
-                    return Ok(Pool {
-                        cache: Cache::default(),
-                        metrics,
-                        policy,
-                        login,
-                        seeds,
-                        neighbour,
-                        places: Mutex::new([(target, place)].into_iter().collect()),
-                        watch_places: Mutex::default(),
-                        shunned: Mutex::default(),
-                        routing: RwLock::new(Arc::new(routing)),
-                        refreshed_at: Mutex::default(),
-                        budget: Mutex::default(),
-                        changers: Mutex::default(),
-                        started_at: Instant::now(),
-                    });
-                }
-                // Do not try the next seed. It would either reject the login too, or succeed and hide that this node is
-                // misconfigured.
-                Err(error @ Error::Rejected { .. }) => return Err(error),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        let (target, health, connection, routing) = open_any(&seeds, &login, &metrics).await?;
+        Ok(Pool {
+            cache: Cache::default(),
+            metrics,
+            policy,
+            login,
+            seeds,
+            neighbour,
+            health: Mutex::new([(target.address.clone(), health)].into_iter().collect()),
+            places: Mutex::new([(target, ConnectionSlot::holding(connection))].into_iter().collect()),
+            watch_places: Mutex::default(),
+            get_times: Mutex::default(),
+            routing: RwLock::new(Arc::new(routing)),
+            refreshed_at: Mutex::default(),
+            budget: Mutex::default(),
+            changers: Mutex::default(),
+            started_at: Instant::now(),
+        })
+    }
+
+    pub(crate) fn has_neighbour(&self) -> bool {
+        self.neighbour.is_some()
     }
 
     /// Converts `now` to the cache's clock: the time since the pool was created.
@@ -114,17 +98,13 @@ impl Pool {
     }
 
     /// Returns the nodes and shards to try for a key's token, best first. The preferred node (`neighbour`) comes first
-    /// if there is one, then the key's preference list, then all other nodes. Each retry rotates the list by one;
-    /// `attempt` counts from 1.
-    pub(crate) fn targets(&self, token: Token, attempt: usize) -> Vec<Target> {
+    /// if there is one, then the key's preference list, then all other nodes.
+    pub(crate) fn targets(&self, token: Token) -> Vec<Target> {
         let routing = self.routing();
         let vnode = routing.ring().vnode(token);
         let neighbour = self.neighbour.zip(self.seeds.first());
         let neighbour = neighbour.map(|(node, address)| routing.target_at(node, address.clone(), vnode));
-        let mut targets = self.with_any_node(neighbour.into_iter().chain(routing.targets(vnode)).collect());
-        let turns = (attempt - 1) % targets.len().max(1);
-        targets.rotate_left(turns);
-        targets
+        self.with_any_node(neighbour.into_iter().chain(routing.targets(vnode)).collect())
     }
 
     /// Appends fallback targets to `targets`: all other known nodes (on any shard), then the seed addresses.
@@ -137,93 +117,78 @@ impl Pool {
         targets
     }
 
-    /// Sends the request `ask` to the first of `targets` that is reachable, trying recently failed addresses last.
-    /// Moving on from an unreachable target does not count as a retry, because nothing was sent to it.
-    pub(crate) async fn ask_first(
-        self: &Arc<Pool>,
-        targets: &[Target],
-        ask: Ask,
-        deadline: Instant,
-    ) -> Result<Answer, Error> {
-        let (last_resorts, likely): (Vec<_>, Vec<_>) =
-            targets.iter().partition(|target| self.is_shunned(&target.address));
-        let mut last = Error::BadInput(BadInput::NoAddress);
-        for target in likely.into_iter().chain(last_resorts) {
-            // If a node has already refused the login, skip the addresses that failed recently. They are probably down,
-            // and trying them would only delay the error.
-            if last.not_opened() == Some(NotOpened::LoginRefused) && self.is_shunned(&target.address) {
-                continue;
-            }
-            let answer = self.ask(target, ask.clone(), deadline).await;
-            match answer {
-                Err(error) if error.not_opened().is_some() => {
-                    if last.not_opened() <= error.not_opened() {
-                        last = error;
-                    }
-                }
-                answer => return answer,
-            }
+    /// How the node of `target` responds. Connects to it in the background if it is down and an attempt is due.
+    pub(crate) fn standing(self: &Arc<Pool>, target: &Target, now: Instant, patience: Patience) -> Standing {
+        let standing = lock(&self.health).get(&target.address).map(|health| health.standing(now, patience));
+        if standing == Some(Standing::Down) && self.health_of(&target.address).take_reconnect(now) {
+            // An idle connection from before the failure proves nothing, so it is replaced.
+            let place = self.place(target);
+            place.discard(|_| true);
+            let _ = place.get_or_open(|| self.open(target));
         }
-        Err(last)
+        standing.unwrap_or(Standing::TIMELY)
     }
 
-    async fn ask(self: &Arc<Pool>, target: &Target, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
-        let opening = tokio::time::timeout_at(deadline, self.connection(target));
-        let connection = match opening.await {
-            Ok(connection) => connection?,
-            Err(_) => return Err(unreachable(&target.address, "timed out while connecting")),
-        };
+    fn health_of(&self, address: &Arc<str>) -> Arc<NodeHealth> {
+        lock(&self.health).entry(address.clone()).or_insert_with(|| NodeHealth::new(Instant::now())).clone()
+    }
+
+    /// Sends `ask` on `connection`, and waits for the answer.
+    pub(crate) async fn send(self: &Arc<Pool>, connection: &Connection, ask: Ask, deadline: Instant) -> Attempt {
+        let sent_at = Instant::now();
         let answer = connection.ask(ask, deadline).await;
         if !connection.is_open() {
             self.refresh_later();
         }
-        match &answer {
-            // A hung node still accepts requests, so each request for its keys would wait for the full timeout. So
-            // prefer other nodes for as long as this request waited. At most half of the time is then spent waiting for
-            // the hung node.
-            Err(Error::NoAnswer { waited, .. }) => self.shun(&target.address, (*waited).max(ADDRESS_SHUNNED), None),
-            Err(Error::ConnectionLost { .. }) => self.shun(&target.address, ADDRESS_SHUNNED, None),
-            Err(_) | Ok(_) => {}
-        }
-        answer
+        let is_sent = answer.as_ref().err().and_then(Error::not_opened).is_none();
+        Attempt { answer, address: is_sent.then(|| connection.address().clone()), round_trip: sent_at.elapsed() }
     }
 
     /// The open connection to `target`, or a new one.
-    pub(crate) async fn connection(&self, target: &Target) -> Result<Connection, Error> {
-        self.connection_in(&self.place(target), target).await
+    pub(crate) async fn connection_until(
+        self: &Arc<Pool>,
+        target: &Target,
+        deadline: Instant,
+    ) -> Result<Connection, Error> {
+        self.connection_in(&self.place(target), target, deadline).await
     }
 
-    /// Returns the connection stored in `place` if it is open. Otherwise opens a new connection to `target`.
-    pub(crate) async fn connection_in(&self, place: &Place, target: &Target) -> Result<Connection, Error> {
-        let was_shunned = self.is_shunned(&target.address);
-        let mut place = place.lock().await;
-        if let Some(connection) = place.as_ref().filter(|connection| connection.is_open()) {
-            return Ok(connection.clone());
-        }
-        if let Some(rejection) = self.rejection(&target.address) {
+    /// Returns the connection stored in `place` if it is open. Otherwise waits for a new connection to `target`.
+    pub(crate) async fn connection_in(
+        self: &Arc<Pool>,
+        place: &Place,
+        target: &Target,
+        deadline: Instant,
+    ) -> Result<Connection, Error> {
+        let mut result = match place.get_or_open(|| self.open(target))? {
+            SlotContent::Open(connection) => return Ok(connection),
+            SlotContent::Opening(result) => result,
+        };
+        let opened = timeout_at(deadline, result.wait_for(Option::is_some)).await;
+        let opened = opened.ok().and_then(|opened| opened.ok()?.clone());
+        opened.unwrap_or_else(|| Err(unreachable(&target.address, "timed out while connecting")))
+    }
+
+    /// Returns a future that opens a connection to `target`, or the error with which one was just rejected.
+    fn open(
+        self: &Arc<Pool>,
+        target: &Target,
+    ) -> Result<impl Future<Output = Result<Connection, Error>> + Send + use<>, Error> {
+        let (pool, target, health) = (Arc::clone(self), target.clone(), self.health_of(&target.address));
+        if let Some(rejection) = health.rejection(Instant::now()) {
             return Err(rejection);
         }
-        // Fail fast if another caller failed to connect while this one waited for the mutex. Otherwise each waiting
-        // caller would try in turn, and the last would wait for all of their timeouts.
-        if !was_shunned && self.is_shunned(&target.address) {
-            return Err(unreachable(&target.address, "a recent attempt to connect to this node failed"));
-        }
-        match Connection::open(target, &self.login, &self.metrics).await {
-            Ok((connection, routing)) => {
-                lock(&self.shunned).remove(&target.address);
-                self.learn(routing);
-                *place = Some(connection.clone());
-                Ok(connection)
-            }
-            Err(error) => {
-                *place = None;
-                match error {
-                    Error::Rejected { .. } => self.shun(&target.address, ADDRESS_SHUNNED, Some(error.clone())),
-                    _ => self.shun_unreachable(&target.address),
-                }
-                Err(error)
-            }
-        }
+        // A handshake takes several round trips, so it is due as late as a write.
+        let mut handshake = Outstanding::new(Arc::clone(&health));
+        handshake.on_request(Awaited::Write, Instant::now());
+        Ok(async move {
+            let _handshake = handshake;
+            let opened = Connection::open(&target, &pool.login, &pool.metrics, Arc::clone(&health)).await;
+            let (connection, routing) = opened.inspect_err(|error| health.on_not_opened(error, Instant::now()))?;
+            health.on_opened(Instant::now());
+            pool.learn(routing);
+            Ok(connection)
+        })
     }
 
     pub(crate) fn place(&self, target: &Target) -> Place {
@@ -264,33 +229,6 @@ impl Pool {
         }
     }
 
-    fn shun(&self, address: &Arc<str>, time: Duration, rejection: Option<Error>) {
-        lock(&self.shunned).insert(address.clone(), Shunned { until: Instant::now() + time, time, rejection });
-    }
-
-    /// Makes the client avoid an unreachable address for a while, by trying all others first. The period doubles with
-    /// each consecutive failure, because connection attempts can be slow: with a powered-off machine, each one waits
-    /// for the full connect timeout.
-    fn shun_unreachable(&self, address: &Arc<str>) {
-        let time = match lock(&self.shunned).get(address) {
-            Some(Shunned { until, time, .. }) if Instant::now() < *until => *time,
-            Some(Shunned { time, .. }) => (2 * *time).min(ADDRESS_SHUNNED_MAX),
-            None => ADDRESS_SHUNNED,
-        };
-        self.shun(address, time, None);
-    }
-
-    /// Returns the error with which a connection to `address` was recently rejected, or `None` if the address may be
-    /// tried again.
-    fn rejection(&self, address: &Arc<str>) -> Option<Error> {
-        let shunned = lock(&self.shunned);
-        shunned.get(address).filter(|shunned| Instant::now() < shunned.until)?.rejection.clone()
-    }
-
-    fn is_shunned(&self, address: &Arc<str>) -> bool {
-        lock(&self.shunned).get(address).is_some_and(|shunned| Instant::now() < shunned.until)
-    }
-
     /// Adopts a topology of the same cluster if it is newer or more complete than the current one.
     fn learn(&self, routing: Routing) {
         let mut current = self.routing.write().unwrap_or_else(PoisonError::into_inner);
@@ -321,17 +259,16 @@ impl Pool {
         }
         *refreshed_at = Some(now);
         let pool = self.clone();
-        tokio::spawn(async move { pool.refresh_at(first).await.map(|_| ()) });
+        tokio::spawn(async move { pool.refresh_at(first, CONNECT_TIMEOUT).await.map(|_| ()) });
     }
 
-    pub(crate) async fn refresh(self: &Arc<Pool>) -> Result<Arc<Routing>, Error> {
-        self.refresh_at(None).await
+    pub(crate) async fn refresh(self: &Arc<Pool>, timeout: Duration) -> Result<Arc<Routing>, Error> {
+        self.refresh_at(None, timeout).await
     }
 
-    async fn refresh_at(self: &Arc<Pool>, first: Option<Target>) -> Result<Arc<Routing>, Error> {
-        let deadline = Instant::now() + CONNECT_TIMEOUT;
+    async fn refresh_at(self: &Arc<Pool>, first: Option<Target>, timeout: Duration) -> Result<Arc<Routing>, Error> {
         if let Answer::Topology(routing) =
-            self.ask_first(&self.with_any_node(first.into_iter().collect()), Ask::Topology, deadline).await?
+            self.ask_any_node(first, &Ask::Topology, Instant::now() + timeout).await.answer?
         {
             self.learn(*routing);
         }
@@ -353,7 +290,10 @@ impl Pool {
         // Source of jitter: each `RandomState` has different keys.
         let random = RandomState::new().hash_one(attempt);
         let after = self.policy.retry_after(error, is_repeatable, attempt, random)?;
-        let may_retry = Instant::now() + after < deadline && lock(&self.budget).withdraw(self.started_at.elapsed());
+        // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
+        let is_free = attempt == 1 && is_refused_by_one_node(error);
+        let may_retry =
+            Instant::now() + after < deadline && (is_free || lock(&self.budget).withdraw(self.started_at.elapsed()));
         if may_retry {
             self.metrics.count_retry();
         }
@@ -378,7 +318,36 @@ impl Pool {
     }
 }
 
+/// Opens a connection to any of `seeds`. The next one is tried as soon as one has failed, or is silent.
+async fn open_any(
+    seeds: &[Arc<str>],
+    login: &Login,
+    metrics: &ClientMetrics,
+) -> Result<(Target, Arc<NodeHealth>, Connection, Routing), Error> {
+    let open = async |address: Arc<str>| {
+        let (target, health) = (Target { address, shard: None }, NodeHealth::new(Instant::now()));
+        let (connection, routing) = Connection::open(&target, login, metrics, Arc::clone(&health)).await?;
+        Ok((target, health, connection, routing))
+    };
+    let (mut race, mut started, mut last) = (Race::new(), 0, Error::BadInput(BadInput::NoAddress));
+    loop {
+        if let Some(address) = seeds.get(started) {
+            race.start(started, open(address.clone()));
+            started += 1;
+        } else if race.is_empty() {
+            return Err(last);
+        }
+        match race.next((started < seeds.len()).then(|| Instant::now() + NODE_SILENT_AFTER)).await {
+            // After a rejection the next seed would either reject the login too, or succeed and hide that this node is
+            // misconfigured.
+            Some((_, result @ (Ok(_) | Err(Error::Rejected { .. })))) => return result,
+            Some((index, Err(error))) if index + 1 == seeds.len() => last = error,
+            Some(_) | None => {}
+        }
+    }
+}
+
 /// Locks `mutex`, ignoring poisoning: no update here can be left half done.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

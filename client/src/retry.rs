@@ -91,17 +91,7 @@ fn jittered(bound: Duration, random: u64) -> Duration {
 /// Returns true if the error is specific to one node, so that the next node is likely to succeed.
 fn is_the_nodes_own_trouble(error: &Error) -> bool {
     match error {
-        Error::Refused { refusal, .. } => {
-            matches!(
-                refusal,
-                Refusal::Stopping
-                    | Refusal::DiskFull
-                    | Refusal::DiskFailed
-                    | Refusal::ClockSkew
-                    | Refusal::Unreadable
-                    | Refusal::EpochTooOld
-            )
-        }
+        Error::Refused { .. } => is_refused_by_one_node(error),
         Error::ConnectionLost { .. } | Error::Unreachable { .. } | Error::NoAnswer { .. } => true,
         Error::Unknown { .. }
         | Error::NotSent
@@ -109,6 +99,23 @@ fn is_the_nodes_own_trouble(error: &Error) -> bool {
         | Error::Rejected { .. }
         | Error::BadInput(_) => false,
     }
+}
+
+/// Returns true for a refusal that another node may not share. A node that is cut off from its peers lacks replicas.
+pub(crate) fn is_refused_by_one_node(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Refused {
+            refusal: Refusal::Stopping
+                | Refusal::DiskFull
+                | Refusal::DiskFailed
+                | Refusal::ClockSkew
+                | Refusal::Unreadable
+                | Refusal::EpochTooOld
+                | Refusal::NotEnoughReplicas,
+            ..
+        }
+    )
 }
 
 /// A token bucket that limits retries. Each request adds a fraction of a token, and each retry takes one. Tokens also
@@ -197,7 +204,8 @@ mod tests {
 
     #[test]
     fn a_refusal_is_retried_even_for_writes_because_nothing_happened() {
-        check(&refused(Refusal::NotEnoughReplicas, None), !REPEATABLE, 1, Some(5));
+        check(&refused(Refusal::NotEnoughReplicas, None), !REPEATABLE, 1, Some(0));
+        check(&refused(Refusal::NotEnoughReplicas, None), !REPEATABLE, 2, Some(10));
         check(&refused(Refusal::Stopping, None), !REPEATABLE, 1, Some(0));
         check(&refused(Refusal::DiskFull, None), !REPEATABLE, 1, Some(0));
     }

@@ -4,6 +4,7 @@
 extern crate rondo_time_limit;
 
 mod fronts;
+mod late_nodes;
 mod login;
 mod metrics;
 mod released_api;

@@ -46,7 +46,7 @@ class Settings:
             r: Replicas that must answer a read. Default: the keyspace's.
             w: Replicas that must store a write. Default: the keyspace's.
             strict: False lets other nodes count in place of unreachable replicas. Default: the keyspace's.
-            timeout: For each call, including its retries; at most 60 s.
+            timeout: For each call, including connecting and retries; at most 60 s.
             user: Default: `RONDO_USER`.
             password: Default: `RONDO_PASSWORD`.
             ca_file: Enables TLS, with the file that `rondo cluster ca` prints. Default: `RONDO_CACERT`.

@@ -7,14 +7,14 @@
 //! A forked child inherits the sockets and the epoll instance of its parent, but not its threads. The child starts its
 //! own engine and leaks the inherited one, because dropping it would unregister the parent's sockets.
 
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use pyo3::prelude::*;
 use rondo_client::{Client, Error, Login};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 
 use crate::reply::invalid_argument;
 
@@ -53,8 +53,12 @@ pub struct Engine {
 pub struct Connector {
     addresses: Vec<String>,
     login: Login,
-    client: OnceCell<Client>,
+    client: OnceLock<Client>,
+    /// Receives the result of the latest attempt to connect.
+    attempt: Mutex<Option<ConnectResult>>,
 }
+
+type ConnectResult = watch::Receiver<Option<Result<Client, Error>>>;
 
 /// A guard that keeps the tokio runtime running between Python calls. While it exists, the background thread drives the
 /// runtime continuously.
@@ -96,8 +100,12 @@ impl Connections {
         if let Some(engine) = known.as_ref().and_then(ProcessLocal::get) {
             return Ok(Arc::clone(engine));
         }
-        let connector =
-            Connector { addresses: self.addresses.clone(), login: self.login.clone(), client: OnceCell::new() };
+        let connector = Connector {
+            addresses: self.addresses.clone(),
+            login: self.login.clone(),
+            client: OnceLock::new(),
+            attempt: Mutex::default(),
+        };
         let engine = Arc::new(Engine::start(connector)?);
         *known = Some(ProcessLocal::new(Arc::clone(&engine)));
         Ok(engine)
@@ -177,8 +185,32 @@ impl Drop for Engine {
 }
 
 impl Connector {
-    pub async fn client(&self) -> Result<&Client, Error> {
-        self.client.get_or_try_init(|| Client::connect_as(self.login.clone(), &self.addresses)).await
+    pub fn connected(&self) -> Option<&Client> {
+        self.client.get()
+    }
+
+    /// Waits at most `timeout` for the client to connect. Concurrent calls share one attempt, which outlives them.
+    pub async fn connect(&self, timeout: Duration) -> Result<&Client, Error> {
+        let mut attempt = self.attempt();
+        let ended = tokio::time::timeout(timeout, attempt.wait_for(Option::is_some)).await;
+        let client = ended.ok().and_then(|ended| ended.ok()?.clone()).ok_or_else(|| self.silence())??;
+        Ok(self.client.get_or_init(|| client))
+    }
+
+    /// The error of a call whose timeout has passed before any node has answered.
+    pub fn silence(&self) -> Error {
+        Error::Unreachable { address: self.addresses.join(",").into(), reason: "no answer in time".into() }
+    }
+
+    /// Returns the latest attempt to connect, or starts one if that has failed.
+    fn attempt(&self) -> ConnectResult {
+        let mut attempt = lock(&self.attempt);
+        if let Some(attempt) = attempt.as_ref().filter(|attempt| !matches!(*attempt.borrow(), Some(Err(_)))) {
+            return attempt.clone();
+        }
+        let ((sender, result), login, addresses) = (watch::channel(None), self.login.clone(), self.addresses.clone());
+        tokio::spawn(async move { drop(sender.send_replace(Some(Client::connect_as(login, &addresses).await))) });
+        attempt.insert(result).clone()
     }
 }
 

@@ -1,14 +1,14 @@
 //! The Python class `Keyspace`. It holds the read and write options for one keyspace, and builds requests with them.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyString};
 use rondo_client::{
-    Action, Bytes, Client, Condition, Context, Error, FeedCursor, FeedWanted, KeysWanted, Level, Operation, Options,
-    Outcome, QuorumKind,
+    Action, BadInput, Bytes, Client, Condition, Context, Error, FeedCursor, FeedWanted, KeysWanted, Level, Operation,
+    Options, Outcome, QuorumKind,
 };
 
 use crate::call::Call;
@@ -20,11 +20,15 @@ type Data<'a, 'py> = &'a Bound<'py, PyAny>;
 /// The kind, key, value, TTL in seconds and context of one operation of a batch.
 type Step<'py> = (Bound<'py, PyString>, Bound<'py, PyAny>, Bound<'py, PyAny>, Option<f64>, Option<Vec<u8>>);
 
+/// The longest timeout that the Rust client accepts.
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Keyspace {
     connections: Py<Connections>,
     reads: Options,
     writes: Options,
+    timeout: Duration,
     is_watched: bool,
 }
 
@@ -45,19 +49,25 @@ impl Keyspace {
         };
         let quorum =
             strict.map_or(QuorumKind::Default, |strict| if strict { QuorumKind::Strict } else { QuorumKind::Sloppy });
-        let options = Options::new().keyspace(name).quorum(quorum).timeout(duration_of(py, timeout)?);
+        let timeout = duration_of(py, timeout)?;
+        let options = Options::new().keyspace(name).quorum(quorum).timeout(timeout);
         let reads =
             options.clone().level(level("r", r)?).max_staleness(duration_of(py, max_staleness)?).watched(is_watched);
         Ok(Keyspace {
             connections: connections.unbind(),
             reads,
+            timeout,
             is_watched,
             writes: options.level(level("w", w)?).repeatable(is_repeatable),
         })
     }
 
     fn ping(&self) -> PyResult<Call> {
-        self.read_call(async |client, _| client.ping(None).await.map(|time| Reply::Seconds(time.as_secs_f64())))
+        let connector = Arc::clone(&self.connections.get().engine()?.connector);
+        self.call(Failure::of_read, async move |client, left| {
+            let time = tokio::time::timeout(left, client.ping(None)).await.map_err(|_| connector.silence())??;
+            Ok(Reply::Seconds(time.as_secs_f64()))
+        })
     }
 
     fn get(&self, key: Data<'_, '_>) -> PyResult<Call> {
@@ -74,14 +84,14 @@ impl Keyspace {
 
     fn put(&self, key: Data<'_, '_>, value: Data<'_, '_>, ttl: Option<f64>, context: Option<&[u8]>) -> PyResult<Call> {
         let (options, key, value) = (self.write_options(key.py(), ttl, context)?, bytes_of(key)?, bytes_of(value)?);
-        self.write_call(async move |client| {
+        self.write_call(options, async move |client, options| {
             client.put(key, value, &options).await.map(Outcome::Written).map(Reply::Outcome)
         })
     }
 
     fn delete(&self, key: Data<'_, '_>, context: Option<&[u8]>) -> PyResult<Call> {
         let (options, key) = (self.write_options(key.py(), None, context)?, bytes_of(key)?);
-        self.write_call(async move |client| {
+        self.write_call(options, async move |client, options| {
             client.delete(key, &options).await.map(Outcome::Written).map(Reply::Outcome)
         })
     }
@@ -121,7 +131,7 @@ impl Keyspace {
         };
         let (options, puts) =
             (self.write_options(items.py(), ttl, None)?, items.try_iter()?.map(put).collect::<PyResult<_>>()?);
-        self.write_call(async move |client| {
+        self.write_call(options, async move |client, options| {
             let results = client.batch(puts, &options).await.into_iter();
             Ok(Reply::All(results.map(|result| result.map(|_| Reply::Flag(true)).map_err(Failure::of_write)).collect()))
         })
@@ -134,7 +144,9 @@ impl Keyspace {
         let is_get = |operation: &Operation| matches!(operation, Operation::Get { .. });
         let kinds: Vec<bool> = operations.iter().map(is_get).collect();
         let ((gets, writes), write_options) = (operations.into_iter().partition(is_get), self.writes.clone());
-        self.read_call(async move |client, options| {
+        let options = self.reads.clone();
+        self.call(Failure::of_read, async move |client, left| {
+            let (options, write_options) = (options.timeout(left), write_options.timeout(left));
             let (read, written) = tokio::join!(client.batch(gets, &options), client.batch(writes, &write_options));
             let mut read = read.into_iter().map(|result| result.map_err(Failure::of_read));
             let mut written = written.into_iter().map(|result| result.map_err(Failure::of_write));
@@ -153,18 +165,23 @@ impl Keyspace {
     /// alone decides how many nodes must answer.
     fn begin_update(&self, key: Data<'_, '_>, ttl: Option<f64>) -> PyResult<Call> {
         let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
-        self.read_call(async move |client, _| client.begin_update(key, &options).await.map(Box::new).map(Reply::Update))
+        self.call(Failure::of_read, async move |client, left| {
+            client.begin_update(key, &options.timeout(left)).await.map(Box::new).map(Reply::Update)
+        })
     }
 
     fn lock(&self, name: Data<'_, '_>, lease: f64, wait: f64) -> PyResult<Call> {
         let (lease, wait) = (duration_of(name.py(), lease)?, duration_of(name.py(), wait)?);
         let (name, options) = (bytes_of(name)?, self.writes.clone());
-        self.write_call(async move |client| client.lock_within(&name, lease, wait, &options).await.map(Reply::Lock))
+        self.call(Failure::of_write, async move |client, _| {
+            client.lock_within(&name, lease, wait, &options).await.map(Reply::Lock)
+        })
     }
 
     fn watch(&self, keys: Data<'_, '_>) -> PyResult<Call> {
         let keys: Vec<Bytes> = keys.try_iter()?.map(|key| bytes_of(&key?)).collect::<PyResult<_>>()?;
-        self.read_call(async move |client, options| {
+        let options = self.reads.clone();
+        self.call(Failure::of_read, async move |client, _| {
             Ok(Reply::Events(Source::Keys(Box::new(client.watch(keys, &options)))))
         })
     }
@@ -179,7 +196,8 @@ impl Keyspace {
             ));
         }
         let wanted = FeedWanted::new().prefix(bytes_of(prefix)?).cursor(cursor).from_now(from_now).part(part.0, part.1);
-        self.read_call(async move |client, options| {
+        let options = self.reads.clone();
+        self.call(Failure::of_read, async move |client, _| {
             Ok(Reply::Events(Source::Feed(Box::new(client.feed(&wanted, &options)))))
         })
     }
@@ -193,7 +211,7 @@ impl Keyspace {
 
     fn change(&self, key: Data<'_, '_>, condition: Condition, action: Action, ttl: Option<f64>) -> PyResult<Call> {
         let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
-        self.write_call(async move |client| {
+        self.write_call(options, async move |client, options| {
             client.change(key, condition, action, &options).await.map(Outcome::Change).map(Reply::Outcome)
         })
     }
@@ -206,26 +224,41 @@ impl Keyspace {
             self.connections.get().engine()?.keep_running();
         }
         let options = self.reads.clone();
-        self.call(|client| request(client, options), Failure::of_read)
+        self.call(Failure::of_read, |client, left| request(client, options.timeout(left)))
     }
 
     fn write_call<F: Future<Output = Result<Reply, Error>> + Send>(
         &self,
-        request: impl FnOnce(Client) -> F + Send + 'static,
+        options: Options,
+        request: impl FnOnce(Client, Options) -> F + Send + 'static,
     ) -> PyResult<Call> {
-        self.call(request, Failure::of_write)
+        self.call(Failure::of_write, |client, left| request(client, options.timeout(left)))
     }
 
+    /// Prepares a call that connects if necessary. `request` gets the part of the timeout that is left then.
     fn call<F: Future<Output = Result<Reply, Error>> + Send>(
         &self,
-        request: impl FnOnce(Client) -> F + Send + 'static,
         failure_of: fn(Error) -> Failure,
+        request: impl FnOnce(Client, Duration) -> F + Send + 'static,
     ) -> PyResult<Call> {
         let engine = self.connections.get().engine()?;
-        let connector = Arc::clone(&engine.connector);
+        let (connector, timeout) = (Arc::clone(&engine.connector), self.timeout);
         Ok(Call::new(engine, async move {
-            let client = connector.client().await.map_err(Failure::of_read)?.clone();
-            request(client).await.map_err(failure_of)
+            if timeout.is_zero() || TIMEOUT_MAX < timeout {
+                return Err(Failure::of_read(Error::BadInput(BadInput::Timeout { timeout })));
+            }
+            let (client, left) = match connector.connected() {
+                Some(client) => (client, timeout),
+                None => {
+                    let began = Instant::now();
+                    let client = connector.connect(timeout).await.map_err(Failure::of_read)?;
+                    (client, timeout.saturating_sub(began.elapsed()))
+                }
+            };
+            if left.is_zero() {
+                return Err(Failure::of_read(Error::NotSent));
+            }
+            request(client.clone(), left).await.map_err(failure_of)
         }))
     }
 }

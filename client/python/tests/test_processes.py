@@ -117,6 +117,28 @@ def test_exceptions_say_whether_a_write_may_have_happened(own_node):
     assert caught.value.retryable and caught.value.kind == "unreachable"
 
 
+@pytest.mark.parametrize("node", [1, 2, 3])
+def test_a_client_starts_and_reads_whichever_node_hangs(cluster, client, key, node):
+    keys = [f"{key}:{number}" for number in range(20)]
+    client.put_many(dict.fromkeys(keys, "v"))
+    with cluster.frozen(node), rondo.Client(*cluster.addresses, timeout=60) as started:
+        began = time.monotonic()
+        assert {each.get(key) for each in (client, started) for key in keys} == {b"v"}
+        assert time.monotonic() - began < 30
+    eventually(lambda: cluster.run("status", check=False).returncode == 0)
+
+
+def test_the_timeout_limits_the_first_calls_too(own_node):
+    async def main():
+        client = rondo.AsyncClient(*own_node.addresses, timeout=0.3)
+        calls = [client.put("k", "v") for _ in range(30)]
+        errors = await asyncio.wait_for(asyncio.gather(client.ping(), *calls, return_exceptions=True), 30)
+        assert {type(error) for error in errors} == {rondo.UnavailableError}
+
+    with own_node.frozen(1):
+        asyncio.run(main())
+
+
 def test_a_login_over_tls(own_node):
     password = own_node.run("user", "create", "shop", "--write", "default").stdout.strip()
     ca_file = own_node.directory / "ca.pem"

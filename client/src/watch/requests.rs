@@ -13,7 +13,7 @@ use rondo_protocol::watch::{FollowerQuery, FollowerRequest, FollowerRequestId};
 use rondo_protocol::wire::DataAnswer;
 use rondo_protocol::wire::reply::Refusal;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::memory::{Permits, ValueMemory};
 use crate::connection::unreachable;
@@ -76,19 +76,18 @@ fn admit(outcome: &mut Result<WatchReply, Error>, memory: ValueMemory) -> Option
     permit
 }
 
-async fn ask(pool: &Pool, target: &Target, query: FollowerQuery, timeout: Duration) -> Result<WatchReply, Error> {
+async fn ask(pool: &Arc<Pool>, target: &Target, query: FollowerQuery, timeout: Duration) -> Result<WatchReply, Error> {
     let (place, wait) = match &query {
         FollowerQuery::Changes(query) => (pool.watch_place(target), query.wait),
         FollowerQuery::Read(_) => (pool.place(target), Duration::ZERO),
     };
     let deadline = Instant::now() + timeout;
-    let connection = timeout_at(deadline, pool.connection_in(&place, target)).await;
-    let connection = connection.map_err(|_| unreachable(&target.address, "timed out while connecting"))??;
+    let connection = pool.connection_in(&place, target, deadline).await?;
     let outcome = connection.ask_watch(query, deadline + wait).await;
     // Discard the connection if a long poll timed out on it. The connection's own liveness check would never fire,
     // because each new long poll postpones it.
     if matches!(outcome, Err(Error::NoAnswer { .. })) && !wait.is_zero() {
-        place.lock().await.take_if(|current| current.is_same(&connection));
+        place.discard(|current| current.is_same(&connection));
     }
     outcome
 }

@@ -44,7 +44,7 @@ pub enum Behaviour {
     Reversed,
     /// Neither executes nor answers requests.
     Silent,
-    /// Does not even answer the handshake, like a machine without power.
+    /// Does not even answer handshakes and pings, like a machine without power.
     Dead,
     Refusing(Refusal),
     /// Answers that the outcome is unknown.
@@ -324,7 +324,8 @@ impl Node {
     /// Appends the reply to `out`. Returns false if the connection must be closed.
     fn answer(&self, id: u32, message: ClientMessage, out: &mut Vec<u8>) -> bool {
         match message {
-            ClientMessage::Hello(_) if *lock(&self.behaviour) == Behaviour::Dead => {}
+            ClientMessage::Hello(_) | ClientMessage::Ping { .. } | ClientMessage::Topology
+                if *lock(&self.behaviour) == Behaviour::Dead => {}
             ClientMessage::Hello(hello) => self.welcome(hello.wanted_shard).encode(id, out),
             ClientMessage::Ping { echo } => encode_pong(id, self.cluster.now(), &echo, out),
             ClientMessage::Topology => self.topology().encode(id, out),

@@ -1,0 +1,151 @@
+//! Tests that the client waits for no node that is silent or refuses, while others answer.
+
+use std::time::Duration;
+
+use rondo_client::{Changed, Client, Error, KeysWanted, Operation, Options, Refusal};
+use rondo_fake_server::{Behaviour, FakeServer};
+use rondo_protocol::ring::ObjectKey;
+use tokio::task::JoinSet;
+use tokio::time::{interval, timeout};
+
+/// Half of the timeout of [`patient`] calls. A call that waits for a silent node exceeds it.
+const SOON: Duration = Duration::from_secs(30);
+
+fn patient() -> Options {
+    Options::new().timeout(2 * SOON)
+}
+
+async fn connect(servers: &[FakeServer]) -> Client {
+    Client::connect(&servers.iter().map(FakeServer::address).collect::<Vec<_>>()).await.expect("a server answers")
+}
+
+async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
+    let mut ticks = interval(Duration::from_millis(5));
+    let poll = async {
+        while !condition().await {
+            ticks.tick().await;
+        }
+    };
+    timeout(SOON, poll).await.expect("the condition becomes true");
+}
+
+/// Starts three servers, and a client that is connected to the owner of the key `k`. The owner comes first.
+async fn with_owner_first(keyspace: &str) -> (Vec<FakeServer>, Client) {
+    let mut servers = FakeServer::start_cluster(3, 1);
+    let client = connect(&servers).await;
+    let (routing, key) = (client.routing(), ObjectKey::new(keyspace.as_bytes(), b"k").expect("a short name"));
+    let owner = routing.targets(routing.ring().vnode(key.token())).next().expect("a member");
+    servers.sort_by_key(|server| *server.address() != *owner.address);
+    let options = patient().keyspace(keyspace);
+    eventually(async || client.delete("k", &options).await.is_ok() && 0 < servers[0].requests()).await;
+    (servers, client)
+}
+
+#[test]
+async fn all_reads_in_flight_survive_a_node_that_falls_silent_whatever_the_budget() {
+    let (servers, client) = with_owner_first("default").await;
+    servers[0].behave(Behaviour::Silent);
+    let mut reads = JoinSet::new();
+    for _ in 0..300 {
+        let client = client.clone();
+        reads.spawn(async move { client.get("k", &patient()).await.is_ok() });
+    }
+    let batch = vec![Operation::get("k"); 100];
+    reads.spawn(async move { client.batch(batch, &patient()).await.iter().all(Result::is_ok) });
+    assert!(timeout(SOON, reads.join_all()).await.expect("no read waits").into_iter().all(|is_ok| is_ok));
+}
+
+#[test]
+async fn a_get_and_a_listing_find_the_one_node_that_answers() {
+    for answering in 0..3 {
+        for others in [Behaviour::Silent, Behaviour::Dead] {
+            let servers = FakeServer::start_cluster(3, 1);
+            let (reader, lister) = (connect(&servers).await, connect(&servers).await);
+            (0..3).filter(|index| *index != answering).for_each(|index| servers[index].behave(others));
+            timeout(SOON, reader.get("k", &patient())).await.expect("soon").expect("an answer");
+            timeout(SOON, lister.keys(&KeysWanted::new(), &patient())).await.expect("soon").expect("a page");
+        }
+    }
+}
+
+#[test]
+async fn a_put_is_never_hedged_and_later_ones_avoid_its_node_until_that_is_back() {
+    let (servers, client) = with_owner_first("default").await;
+    let requests = || servers.iter().map(FakeServer::requests).collect::<Vec<_>>();
+    servers[0].behave(Behaviour::Silent);
+    let mut expected = requests();
+    let error = client.put("k", "v", &Options::new().timeout(Duration::from_secs(1))).await.expect_err("no answer");
+    assert!(matches!(error, Error::NoAnswer { .. }) && error.changed() == Changed::Perhaps, "{error}");
+    expected[0] += 1;
+    assert_eq!(requests(), expected);
+
+    // The client closes the silent connection, and tries in vain to open another one.
+    servers[0].behave(Behaviour::Dead);
+    let handshakes = servers[0].wanted_shards().len();
+    let put = async || timeout(SOON, client.put("k", "v", &patient())).await.expect("soon").expect("stored");
+    eventually(async || (put().await, handshakes < servers[0].wanted_shards().len()).1).await;
+    assert_eq!(servers[0].requests(), expected[0]);
+
+    servers[0].behave(Behaviour::Proper);
+    eventually(async || (put().await, expected[0] < servers[0].requests()).1).await;
+}
+
+#[test]
+async fn a_cancelled_call_teaches_the_client_too() {
+    let (servers, client) = with_owner_first("default").await;
+    servers[0].behave(Behaviour::Silent);
+    timeout(Duration::from_millis(500), client.put("k", "v", &patient())).await.expect_err("it is cancelled");
+    timeout(SOON, client.put("k", "v", &patient())).await.expect("soon").expect("stored by another node");
+}
+
+#[test]
+async fn a_timeout_shorter_than_that_of_a_handshake_fails_no_put() {
+    let servers = FakeServer::start_cluster(3, 1);
+    servers[0].behave(Behaviour::Dead);
+    let client = connect(&servers).await;
+    let hasty = Options::new().timeout(Duration::from_millis(1900));
+    for number in 0..30 {
+        client.put(format!("k{number}"), "v", &hasty).await.expect("stored by another node");
+    }
+}
+
+#[test]
+async fn ping_and_refresh_need_any_one_node() {
+    for answering in 0..3 {
+        let servers = FakeServer::start_cluster(3, 1);
+        let client = connect(&servers).await;
+        servers[(answering + 1) % 3].stop();
+        servers[(answering + 2) % 3].behave(Behaviour::Dead);
+        client.ping(None).await.expect("a pong");
+        client.refresh().await.expect("a topology");
+    }
+}
+
+#[test]
+async fn a_node_that_refuses_everything_does_not_use_up_the_retry_budget() {
+    for refusal in [Refusal::NotEnoughReplicas, Refusal::EpochTooOld] {
+        let (servers, client) = with_owner_first("default").await;
+        servers[0].behave(Behaviour::Refusing(refusal));
+        let puts = vec![Operation::put("k", "v"); 2 * client.retry_budget().0 as usize];
+        assert!(client.batch(puts, &patient()).await.iter().all(Result::is_ok));
+    }
+}
+
+#[test]
+async fn a_lock_is_renewed_at_another_node_while_its_own_is_silent() {
+    let (servers, client) = with_owner_first("registers").await;
+    let (registers, observer) = (patient().keyspace("registers"), connect(&servers).await);
+    let lock = client.lock("k", Duration::from_secs(7), &registers).await.expect("it is free");
+    servers[0].behave(Behaviour::Silent);
+    let expiry = async || observer.get("k", &registers).await.expect("an answer").expires_at;
+    let first = expiry().await;
+    eventually(async || first < expiry().await || !lock.is_held()).await;
+    assert!(lock.release().await.expect("released"), "the lock was lost");
+}
+
+#[test]
+async fn an_endless_timeout_is_bad_input() {
+    let servers = [FakeServer::start()];
+    let error = connect(&servers).await.get("k", &Options::new().timeout(Duration::MAX)).await.expect_err("too long");
+    assert!(matches!(error, Error::BadInput(_)), "{error}");
+}
