@@ -1,13 +1,14 @@
 """The client for asyncio."""
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from operator import index
 
 from ._errors import RondoError
-from ._event_loop import run
 from ._following import AsyncEvents
 from ._locks import AsyncLock
 from ._operations import Data, Delete, Get, K, Put, Seconds, V, key_list, pairs_of, step_of, ttl_seconds
 from ._results import Change, Entry, FeedEvent, KeyState, Written, sum_of
+from ._running import run
 from ._settings import Settings
 
 
@@ -65,7 +66,7 @@ class AsyncClient(Settings):
 
     async def add(self, key: Data, amount: int = 1, *, ttl: Seconds | None = None) -> int:
         """Adds to the number in a register exactly once, and returns the sum. An absent key counts as 0."""
-        return sum_of(await run(self._calls.add(key, amount, ttl_seconds(ttl))))
+        return sum_of(await run(self._calls.add(key, index(amount), ttl_seconds(ttl))))
 
     def lock(self, name: Data, *, lease: Seconds = 10, wait: Seconds | None = None) -> AsyncLock:
         """Returns a lock in a keyspace of registers, to be acquired by `async with`; see `Client.lock`."""

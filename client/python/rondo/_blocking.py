@@ -1,12 +1,14 @@
 """The blocking client."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import index
 
 from ._errors import RondoError
 from ._following import events_of
 from ._locks import Lock
 from ._operations import Data, Delete, Get, K, Put, Seconds, V, key_list, pairs_of, step_of, ttl_seconds
 from ._results import Change, Entry, FeedEvent, KeyState, Written, sum_of
+from ._running import wait
 from ._settings import Settings
 
 
@@ -26,11 +28,11 @@ class Client(Settings):
 
     def ping(self) -> float:
         """Returns the round-trip time to a node, in seconds."""
-        return self._calls.ping().wait()
+        return wait(self._calls.ping())
 
     def get(self, key: Data) -> bytes | None:
         """Returns the value, or None if the key is absent. Raises `SiblingsError` if it has several."""
-        return self._calls.get(key).wait()
+        return wait(self._calls.get(key))
 
     def get_text(self, key: Data) -> str | None:
         """Like `get`, and decodes the value as UTF-8."""
@@ -39,7 +41,7 @@ class Client(Settings):
 
     def read(self, key: Data) -> Entry:
         """Returns all values of the key, with their context and expiry time."""
-        return self._calls.read(key).wait()
+        return wait(self._calls.read(key))
 
     def put(self, key: Data, value: Data, *, ttl: Seconds | None = None, context: bytes | None = None) -> Written:
         """Stores a value.
@@ -48,34 +50,35 @@ class Client(Settings):
             ttl: The time to live; `math.inf` for none. Default: the keyspace's.
             context: From `read`; the put replaces those values. Raises `ConflictError` if a register has changed since.
         """
-        return self._calls.put(key, value, ttl_seconds(ttl), context).wait()
+        return wait(self._calls.put(key, value, ttl_seconds(ttl), context))
 
     def delete(self, key: Data, *, context: bytes | None = None) -> Written:
         """Deletes a key, or only the values of `context`. An absent key is not an error."""
-        return self._calls.delete(key, context).wait()
+        return wait(self._calls.delete(key, context))
 
     def update(self, key: Data, function: Callable[[list[bytes]], V], *, ttl: Seconds | None = None) -> V:
         """Replaces the values of a key with `function(values)` and returns that; None deletes the key.
 
         No concurrent write is lost. The list is empty if the key is absent; several values are siblings, which
         `function` must merge. For a register, `function` runs again if another client was faster. Raises
-        `InvalidArgumentError` in a last-write-wins keyspace.
+        `InvalidArgumentError` in a last-write-wins keyspace. The new value gets `ttl` as in `put`: an earlier expiry
+        is not kept.
         """
-        update = self._calls.begin_update(key, ttl_seconds(ttl)).wait()
+        update = wait(self._calls.begin_update(key, ttl_seconds(ttl)))
         while True:
             value = function(update.values())
-            if update.commit(value).wait():
+            if wait(update.commit(value)):
                 return value
 
     def compare_and_set(
         self, key: Data, expected: Data | None, value: Data | None, *, ttl: Seconds | None = None
     ) -> Change:
         """Sets a register to `value` if it has the value `expected`. On both sides None means absent."""
-        return self._calls.compare_and_set(key, expected, value, ttl_seconds(ttl)).wait()
+        return wait(self._calls.compare_and_set(key, expected, value, ttl_seconds(ttl)))
 
     def add(self, key: Data, amount: int = 1, *, ttl: Seconds | None = None) -> int:
         """Adds to the number in a register exactly once, and returns the sum. An absent key counts as 0."""
-        return sum_of(self._calls.add(key, amount, ttl_seconds(ttl)).wait())
+        return sum_of(wait(self._calls.add(key, index(amount), ttl_seconds(ttl))))
 
     def lock(self, name: Data, *, lease: Seconds = 10, wait: Seconds | None = None) -> Lock:
         """Returns a lock in a keyspace of registers, to be acquired by `with`.
@@ -87,21 +90,21 @@ class Client(Settings):
 
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Like `get` for each key, but concurrently."""
-        return self._calls.get_many(key_list(keys)).wait()
+        return wait(self._calls.get_many(key_list(keys)))
 
     def put_many(self, items: Mapping[K, Data] | Iterable[tuple[K, Data]], *, ttl: Seconds | None = None) -> None:
         """Like `put` for each item, but concurrently. An exception is that of one item; others may be stored."""
-        self._calls.put_many(pairs_of(items), ttl_seconds(ttl)).wait()
+        wait(self._calls.put_many(pairs_of(items), ttl_seconds(ttl)))
 
     def batch(self, operations: Iterable[Get | Put | Delete]) -> list[Entry | Written | RondoError]:
         """Runs operations concurrently, in no particular order. Returns the result or the exception of each."""
-        return self._calls.batch([step_of(operation) for operation in operations]).wait()
+        return wait(self._calls.batch([step_of(operation) for operation in operations]))
 
     def keys(self, prefix: Data = "") -> Iterator[bytes]:
         """Yields the keys that begin with `prefix`, in no particular order. The nodes read all keys of the keyspace."""
         cursor: str | None = "0"
         while cursor is not None:
-            keys, cursor = self._calls.keys(prefix, cursor).wait()
+            keys, cursor = wait(self._calls.keys(prefix, cursor))
             yield from keys
 
     def watch(self, *keys: Data) -> Iterator[KeyState]:

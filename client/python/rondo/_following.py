@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import TypeVar
 
 from . import _native
-from ._event_loop import run
+from ._running import run, wait
 
 E = TypeVar("E")
 
@@ -15,9 +15,9 @@ _log = logging.getLogger("rondo")
 
 
 def events_of(call: "_native.Call[_native.Events[E]]") -> Iterator[E]:
-    events = call.wait()
+    events = wait(call)
     while True:
-        event = events.next().wait()
+        event = wait(events.next())
         if isinstance(event, str):
             _log.warning(_STALLED, event)
         else:

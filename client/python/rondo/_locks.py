@@ -5,8 +5,8 @@ from types import TracebackType
 
 from . import _native
 from ._errors import LockLostError, LockTimeoutError, RondoError
-from ._event_loop import run
 from ._operations import Data, Seconds, seconds
+from ._running import run, wait
 
 
 class _Lease:
@@ -51,13 +51,13 @@ class Lock(_Lease):
 
     def acquire(self) -> bool:
         """Returns False if another client holds the lock for the whole wait."""
-        self._held = self._acquisition().wait()
+        self._held = wait(self._acquisition())
         return self._held is not None
 
     def release(self) -> None:
         """Raises `LockLostError` if the lease had ended."""
         call = self._release()
-        if call is not None and not call.wait():
+        if call is not None and not wait(call):
             raise self._loss()
 
     def __enter__(self) -> "Lock":

@@ -1,5 +1,6 @@
 """The types of arguments, and the operations of a batch."""
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -41,7 +42,8 @@ class Delete:
 
 
 def seconds(time: Seconds) -> float:
-    return time.total_seconds() if isinstance(time, timedelta) else time
+    # `fsum` converts any number, as `float` does, but no text.
+    return time.total_seconds() if isinstance(time, timedelta) else math.fsum([time])
 
 
 def ttl_seconds(ttl: Seconds | None) -> float | None:
@@ -59,10 +61,10 @@ def step_of(operation: Get | Put | Delete) -> Step:
     raise TypeError(f"a batch takes Get, Put and Delete, not {type(operation).__name__}")
 
 
-def key_list(keys: Iterable[Data]) -> Iterable[Data]:
+def key_list(keys: Iterable[Data]) -> list[Data]:
     if isinstance(keys, Data):
         raise TypeError("expected several keys, not one")
-    return keys
+    return list(keys)
 
 
 def pairs_of(items: Mapping[K, Data] | Iterable[tuple[K, Data]]) -> Iterable[tuple[K, Data]]:

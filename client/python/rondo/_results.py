@@ -1,9 +1,13 @@
 """The results of requests."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from typing import Any
 
-from ._errors import ConflictError
+from ._errors import ConflictError, RondoError, error_of
+
+_LAST_TIME = datetime(9999, 12, 31, tzinfo=timezone.utc).timestamp()
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,8 +84,35 @@ class Progress:
 FeedEvent = KeyState | Reset | Loaded | Progress
 
 
-def entry_of(values: list[bytes], context: bytes, expires_at: float | None) -> Entry:
-    return Entry(values, context, None if expires_at is None else datetime.fromtimestamp(expires_at, timezone.utc))
+def _entry_of(values: list[bytes], context: bytes, expires_at: float | None) -> Entry:
+    expiry = None if expires_at is None else datetime.fromtimestamp(min(expires_at, _LAST_TIME), timezone.utc)
+    return Entry(values, context, expiry)
+
+
+def _build(reply: Any) -> Any:
+    return _BUILDERS[reply[0]](*reply[1]) if type(reply) is tuple else reply
+
+
+_BUILDERS: dict[str, Callable[..., object]] = {
+    "Entry": _entry_of,
+    "Written": Written,
+    "Change": Change,
+    "KeyState": lambda key, entry: KeyState(key, _build(entry)),
+    "Reset": Reset,
+    "Loaded": Loaded,
+    "Progress": Progress,
+    "batch": lambda *replies: [_build(reply) for reply in replies],
+    "page": lambda keys, cursor: (keys, cursor),
+    "error": error_of,
+}
+
+
+def result_of(reply: object) -> Any:
+    """Returns or raises what a reply of the native module stands for. A tuple names a builder and its arguments."""
+    result = _build(reply)
+    if isinstance(result, RondoError):
+        raise result
+    return result
 
 
 def sum_of(change: Change) -> int:

@@ -1,14 +1,13 @@
-//! Delivers the results of client calls to an asyncio event loop.
+//! Delivers the results of client calls to an event loop: that of asyncio, gevent or eventlet.
 //!
 //! The background thread that runs the calls never takes the GIL. It queues each result and writes a byte to a socket
-//! that the loop watches. The loop then completes the futures of all queued results at once.
+//! that the loop watches. The loop then takes all queued results at once.
 
 use std::io::{Read, Write};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 
-use pyo3::intern;
 use pyo3::prelude::*;
 use tokio::task::AbortHandle;
 
@@ -17,7 +16,7 @@ use crate::engine::{Demand, ProcessLocal, lock};
 use crate::reply::{Failure, Reply, into_python};
 
 struct Completed {
-    future: Py<PyAny>,
+    waiter: Py<PyAny>,
     result: Result<Reply, Failure>,
     demand: Demand,
 }
@@ -46,17 +45,17 @@ impl Completions {
     }
 
     /// Returns the file descriptor for the asyncio event loop to watch. It becomes readable when completed calls are
-    /// waiting for [`Completions::deliver`].
+    /// waiting for [`Completions::take`].
     fn fileno(&self) -> RawFd {
         self.0.reader.as_raw_fd()
     }
 
-    fn start(&self, call: &Call, future: Py<PyAny>) -> PyResult<Running> {
+    fn start(&self, call: &Call, waiter: Py<PyAny>) -> PyResult<Running> {
         let (work, queue, demand) = (call.take_work()?, Arc::clone(&self.0), call.engine.demand());
         let task = call.engine.runtime.spawn(async move {
             let result = work.await;
             let mut completed = lock(&queue.completed);
-            completed.push(Completed { future, result, demand });
+            completed.push(Completed { waiter, result, demand });
             let is_first = completed.len() == 1;
             drop(completed);
             if is_first {
@@ -67,24 +66,14 @@ impl Completions {
         Ok(Running(ProcessLocal::new(task.abort_handle())))
     }
 
-    fn deliver(&self, py: Python<'_>) -> PyResult<()> {
+    /// Returns the completed calls: for each, the waiter that `start` was given, and the reply.
+    fn take<'py>(&self, py: Python<'py>) -> PyResult<Vec<(Py<PyAny>, Bound<'py, PyAny>)>> {
         // Read the wake-up byte first, and drain the queue second. In this order, any result that arrives after the
         // drain wakes the event loop again.
         let _ = (&self.0.reader).read(&mut [0; 64]);
         let completed = core::mem::take(&mut *lock(&self.0.completed));
-        let complete = |Completed { future, result, demand }| {
-            let future: Bound<'_, PyAny> = future.into_bound(py);
-            if future.call_method0(intern!(py, "done"))?.is_truthy()? {
-                return Ok(());
-            }
-            match into_python(py, demand.engine(), result) {
-                Ok(value) => future.call_method1(intern!(py, "set_result"), (value,)).map(drop),
-                Err(error) => future.call_method1(intern!(py, "set_exception"), (error.into_value(py),)).map(drop),
-            }
-        };
-        // Use `fold` so that an error does not stop the iteration: every future must be completed, or its caller would
-        // wait forever.
-        completed.into_iter().map(complete).fold(Ok(()), Result::and)
+        let convert = |Completed { waiter, result, demand }| Ok((waiter, into_python(py, demand.engine(), result)?));
+        completed.into_iter().map(convert).collect()
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Each method returns a [`call::Call`], which the blocking client waits for and the asyncio client awaits. The public
 //! interface, with its defaults and documentation, is in the Python files.
+//!
+//! This module never calls Python code. At its exit, the interpreter ends a daemon thread by unwinding its stack, which
+//! aborts the process if a Rust frame is on it. So arguments and results are built-in types only.
 
 mod asyncio;
 mod call;

@@ -1,12 +1,14 @@
-//! Converts results and errors to the classes of `rondo._results` and `rondo._errors`.
+//! Converts results and errors to built-in types, from which `rondo._results.result_of` builds its classes.
+//!
+//! A tuple holds the name of a builder there, and its arguments. Any other object is the result itself.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyList};
-use pyo3::{IntoPyObjectExt, intern};
+use pyo3::types::{PyBytes, PyList, PyTuple};
 use rondo_client::{Bytes, Change, Changed, Context, Error, Get, Keys, Outcome, Written};
 
 use crate::engine::Engine;
@@ -51,21 +53,13 @@ impl Failure {
     fn is_unknown(&self) -> bool {
         self.is_write && self.error.changed() == Changed::Perhaps
     }
-
-    fn into_exception(self, py: Python<'_>) -> PyErr {
-        exception(py, self.error.kind(), self.error.to_string(), self.is_unknown(), self.error.is_retryable())
-    }
 }
 
 pub fn invalid_argument(py: Python<'_>, message: String) -> PyErr {
-    exception(py, "bad_input", message, false, false)
-}
-
-fn exception(py: Python<'_>, kind: &str, message: String, is_unknown: bool, is_retryable: bool) -> PyErr {
-    static ERROR_OF: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let error_of = ERROR_OF.import(py, "rondo._errors", "error_of");
-    error_of
-        .and_then(|make| make.call1((kind, message, is_unknown, is_retryable)))
+    static CLASS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let error = CLASS.import(py, "rondo._errors", "InvalidArgumentError").and_then(|class| class.call1((message,)));
+    error
+        .and_then(|error| error.setattr("kind", "bad_input").map(|()| error))
         .map_or_else(|error| error, PyErr::from_value)
 }
 
@@ -74,70 +68,69 @@ pub fn into_python<'py>(
     engine: &Arc<Engine>,
     result: Result<Reply, Failure>,
 ) -> PyResult<Bound<'py, PyAny>> {
-    match result.map_err(|failure| failure.into_exception(py))? {
+    let convert_all = |results: Vec<_>| -> PyResult<Vec<_>> {
+        results.into_iter().map(|result| into_python(py, engine, result)).collect()
+    };
+    let reply = match result {
+        Ok(reply) => reply,
+        Err(failure) => {
+            let (error, is_unknown) = (&failure.error, failure.is_unknown());
+            return ("error", (error.kind(), error.to_string(), is_unknown, error.is_retryable()))
+                .into_bound_py_any(py);
+        }
+    };
+    match reply {
         Reply::Flag(flag) => flag.into_bound_py_any(py),
         Reply::Seconds(seconds) => seconds.into_bound_py_any(py),
         Reply::Value(Get { values, .. }) if 1 < values.len() => {
             let message =
                 format!("the key has {} siblings: read() returns them, and update() merges them", values.len());
-            Err(exception(py, "siblings", message, false, false))
+            ("error", ("siblings", message)).into_bound_py_any(py)
         }
         Reply::Value(found) => found.value().map(|value| PyBytes::new(py, value)).into_bound_py_any(py),
         Reply::Outcome(outcome) => outcome_object(py, outcome),
-        Reply::Batch(results) => {
-            let object = |result| {
-                into_python(py, engine, result).unwrap_or_else(|error| error.into_value(py).into_bound(py).into_any())
-            };
-            Ok(PyList::new(py, results.into_iter().map(object))?.into_any())
-        }
+        Reply::Batch(results) => ("batch", convert_all(results)?).into_bound_py_any(py),
         Reply::All(mut results) => {
             if let Some(worst) = results.iter().position(|result| result.as_ref().is_err_and(Failure::is_unknown)) {
                 results.swap(0, worst);
             }
-            let objects: Vec<_> =
-                results.into_iter().map(|result| into_python(py, engine, result)).collect::<PyResult<_>>()?;
-            objects.into_bound_py_any(py)
+            // The items are values or flags, so only an error is a tuple.
+            let objects = convert_all(results)?;
+            let error = objects.iter().find(|object| object.is_instance_of::<PyTuple>()).cloned();
+            error.map_or_else(|| objects.into_bound_py_any(py), Ok)
         }
         Reply::Keys(Keys { keys, next }) => {
-            (list_of(py, &keys)?, next.map(|next| next.to_string())).into_bound_py_any(py)
+            ("page", (list_of(py, &keys)?, next.map(|next| next.to_string()))).into_bound_py_any(py)
         }
         Reply::Update(update) => Update::new(engine, *update).into_bound_py_any(py),
         Reply::Lock(lock) => lock.map(|lock| Lock::new(engine, lock)).into_bound_py_any(py),
         Reply::Events(source) => Events::new(engine, source).into_bound_py_any(py),
         Reply::Event(Event::Key(key, get)) => {
-            let fields = (PyBytes::new(py, &key), outcome_object(py, Outcome::Get(get))?);
-            results_module(py)?.call_method1(intern!(py, "KeyState"), fields)
+            ("KeyState", (PyBytes::new(py, &key), outcome_object(py, Outcome::Get(get))?)).into_bound_py_any(py)
         }
-        Reply::Event(Event::Mark(class, None)) => results_module(py)?.call_method0(class),
-        Reply::Event(Event::Mark(class, Some(cursor))) => results_module(py)?.call_method1(class, (cursor,)),
+        Reply::Event(Event::Mark(class, cursor)) => (class, Vec::from_iter(cursor)).into_bound_py_any(py),
         Reply::Event(Event::Stalled(reason)) => reason.into_bound_py_any(py),
-        Reply::Invalid(message) => Err(invalid_argument(py, message)),
+        Reply::Invalid(message) => ("error", ("bad_input", message)).into_bound_py_any(py),
     }
 }
 
-fn results_module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
-    static RESULTS: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    Ok(RESULTS.get_or_try_init(py, || py.import("rondo._results").map(Bound::unbind))?.bind(py))
-}
-
 fn outcome_object(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
-    let results = results_module(py)?;
     let bytes_of = |context: &Context| PyBytes::new(py, context.as_bytes());
     match outcome {
         Outcome::Get(Get { values, context, expires_at, .. }) => {
             let seconds = expires_at.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
             let fields = (list_of(py, &values)?, bytes_of(&context), seconds.map(|time| time.as_secs_f64()));
-            results.call_method1(intern!(py, "entry_of"), fields)
+            ("Entry", fields).into_bound_py_any(py)
         }
         Outcome::Written(Written { context, versions, .. }) => {
             // Return the causal context only if the key has at most one version. With several, the next put would use
             // the context to overwrite concurrent values that the caller has never read.
             let context = (versions <= 1 && !context.is_empty()).then(|| bytes_of(&context));
-            results.call_method1(intern!(py, "Written"), (context, versions))
+            ("Written", (context, versions)).into_bound_py_any(py)
         }
         Outcome::Change(Change { is_made, value, context, .. }) => {
             let value = value.map(|value| PyBytes::new(py, &value));
-            results.call_method1(intern!(py, "Change"), (is_made, value, bytes_of(&context)))
+            ("Change", (is_made, value, bytes_of(&context))).into_bound_py_any(py)
         }
     }
 }
