@@ -10,7 +10,7 @@ x-node: &node
   # Built once, by `key`, and never asked of a registry.
   image: rondo
   pull_policy: never
-  # drain-seconds (20), and then what is left to be made durable.
+  # unready-seconds (2), drain-seconds (20), and then what is left to be made durable.
   stop_grace_period: 60s
   depends_on: { key: { condition: service_completed_successfully } }
   # For commands in the container, which need no login here.

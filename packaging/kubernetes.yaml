@@ -77,8 +77,8 @@ spec:
       # Prometheus needs the CA file and a user with the right --monitor, too: docs/secure.md, "Log in".
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7602", prometheus.io/scheme: https }
     spec:
-      # drain-seconds (20), and then what is left to be made durable.
-      terminationGracePeriodSeconds: 60
+      # unready-seconds (10), drain-seconds (20), and then what is left to be made durable.
+      terminationGracePeriodSeconds: 70
       securityContext:
         runAsNonRoot: true
         runAsUser: 7600
@@ -121,6 +121,8 @@ spec:
             # An open cluster that gets these settings needs one more line until it is closed (docs/secure.md), or its clients are refused:
             #   --insecure-no-auth
             - --shards=$(CORES)
+            # A pod gets its signal before every machine and ingress has taken it out of rondo-client. It serves until they have.
+            - --unready-seconds=10
           ports:
             - { name: clients, containerPort: 7600 }
             - { name: peers, containerPort: 7601 }

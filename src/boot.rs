@@ -1,10 +1,11 @@
 //! The order in which a node starts and stops.
 //!
 //! settings ──► log ──► admin answers "starting" ──► pre-flight ──► shards recover ──► ready
-//! ──signal──► not ready ──► drain ──► shards end ──► process ends
+//! ──signal──► not ready, still serving ──► drain ──► shards end ──► process ends
 //!
 //! A node loads its settings, starts logging, opens the admin port, runs its startup checks and recovers its shards. On
-//! a signal it reports "not ready", finishes the requests in flight, stops the shards and exits.
+//! a signal it reports "not ready", and serves on until load balancers have noticed that. Then it finishes the requests
+//! in flight, stops the shards and exits.
 //!
 //! This module orders the steps; other modules implement them. The admin port opens early, so that probes see a live
 //! node during recovery.
@@ -118,10 +119,21 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     service_manager::notify("READY=1\nSTATUS=serves");
 
     let signal = stop.recv().unwrap_or("the signal thread's end");
-    service_manager::notify("STOPPING=1");
+    announce_stop(&lifecycle, &settings, signal);
     tracing::info!(signal, limit = ?settings.drain_limit, "draining requests before shutdown; a second signal exits \
         immediately");
     Ok(end(&lifecycle, rest, settings.drain_limit))
+}
+
+/// Reports that the node is not ready, and returns when load balancers have had the time to notice.
+fn announce_stop(lifecycle: &Lifecycle, settings: &Settings, signal: &str) {
+    lifecycle.with_node(Node::announce_stop);
+    service_manager::notify_stop(settings.unready_period + settings.drain_limit);
+    if !settings.unready_period.is_zero() {
+        tracing::info!(signal, period = ?settings.unready_period, "not ready, but serving until load balancers have \
+            noticed; a second signal exits immediately");
+        std::thread::sleep(settings.unready_period);
+    }
 }
 
 fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {

@@ -211,6 +211,9 @@ pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
 pub(crate) const DEV_NODES_MAX: u16 = 16;
 /// How long `rondo dev` waits until all nodes are ready.
 pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
+/// The time that a stopping node asks of systemd beyond `unready-seconds` and `drain-seconds`. It covers the wait for
+/// the shards, which make their last writes durable.
+pub(crate) const STOP_AFTER_DRAIN_MAX: Duration = Duration::from_secs(30);
 /// How long `rondo dev` waits for its nodes to stop. It is their timeout for draining requests, plus a margin.
 pub(crate) const DEV_STOP_WITHIN: Duration = Duration::from_secs(30);
 /// Longest answer read from an admin port, in bytes.

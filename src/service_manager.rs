@@ -6,12 +6,15 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::limits::STOP_AFTER_DRAIN_MAX;
 
 /// Sends `state` to the service manager (systemd). Returns false if sending failed and may be retried. A failure only
 /// causes a warning, because the node works regardless.
 ///
 /// The node sends `READY=1` when it is serving. It also reports readiness while waiting for other nodes, because their
-/// startup may depend on it. It sends `STOPPING=1` on a graceful shutdown.
+/// startup may depend on it.
 pub(crate) fn notify(state: &str) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let Some(place) = std::env::var_os("NOTIFY_SOCKET").filter(|place| !place.is_empty()) else { return true };
@@ -22,6 +25,12 @@ pub(crate) fn notify(state: &str) -> bool {
         tracing::warn!(%error, ?place, "cannot send the node's status to the service manager");
     }
     told.is_ok()
+}
+
+/// Reports a graceful shutdown that takes up to `serving` until the shards stop. systemd extends its stop timeout if
+/// that is too short.
+pub(crate) fn notify_stop(serving: Duration) {
+    notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}", (serving + STOP_AFTER_DRAIN_MAX).as_micros()));
 }
 
 fn send(place: &OsStr, state: &str) -> io::Result<()> {

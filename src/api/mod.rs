@@ -31,10 +31,11 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode, Version, header, request::Parts};
+use axum::http::{HeaderValue, Method, StatusCode, Version, header, request::Parts};
 use axum::response::{IntoResponse, Response};
 use rondo_client::Client;
 use rondo_protocol::access::{GuardedAction, Principal};
+use rondo_shards::Node;
 use tokio::sync::watch;
 
 use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits};
@@ -144,7 +145,7 @@ async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Re
         Ok(share) => (Some(share), Ok(())),
         Err(problem) => (None, Err(problem)),
     };
-    let answer = match refusal {
+    let mut answer = match refusal {
         _ if is_for_grpc(&head.headers) => grpc.serve(&rest, refusal, &mut head, body).await,
         Ok(()) => {
             let answer = rest.serve(&mut head, &mut body).await;
@@ -160,6 +161,10 @@ async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Re
             rest.respond(Err(problem))
         }
     };
+    // A load balancer that forwards TCP moves a client to another node only when the client connects again.
+    if head.version < Version::HTTP_2 && rest.lifecycle.with_node(Node::is_stop_announced) == Some(true) {
+        answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
     match share {
         Some(share) => answer.map(|body| outgoing::counted(body, rest.budget.hold_for_client(&head, share))),
         None => answer,

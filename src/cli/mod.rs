@@ -76,7 +76,8 @@ const SERVE_HELP: &str = "Examples:
 A new data directory starts a new cluster, unless --join names other nodes (or `join` in the file, the same on each): then it
 keeps trying to join them. To create a cluster from nodes that are all waiting to join, run `rondo cluster init` once.
 
-SIGTERM and SIGINT drain: nothing acknowledged is lost, requests in flight are answered. A second signal exits immediately.";
+On SIGTERM or SIGINT the node reports that it is not ready, serves for --unready-seconds more, and drains: nothing acknowledged is
+lost, requests in flight are answered. A second signal exits immediately.";
 
 const PUT_HELP: &str = "Examples:
   rondo put greeting 'hello'

@@ -66,6 +66,9 @@ pub(crate) struct ServeFlags {
     /// `rocksdb` feature) [default: sled]
     #[arg(long, value_name = "ENGINE")]
     pub(crate) engine: Option<String>,
+    /// How long a stopping node reports that it is not ready while it still serves, in seconds [default: 2]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
+    pub(crate) unready_seconds: Option<i64>,
     /// How long a stopping node waits for requests in flight, in seconds [default: 20]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
     pub(crate) drain_seconds: Option<i64>,

@@ -53,6 +53,7 @@ pub(crate) struct Keys {
     pub(crate) hint_mib: i64,
     pub(crate) sweep_interval_seconds: i64,
     pub(crate) connections_max: i64,
+    pub(crate) unready_seconds: i64,
     pub(crate) drain_seconds: i64,
     pub(crate) scrub_interval_hours: i64,
     pub(crate) scrub_share_percent: i64,
@@ -115,7 +116,9 @@ impl Default for Keys {
             hint_mib: (HINT_BYTES_SHARD_MAX >> 20) as i64,
             sweep_interval_seconds: SWEEP_INTERVAL.as_secs() as i64,
             connections_max: 10_000,
-            // Shorter than the 30 s after which container runtimes kill the process.
+            // Enough for a load balancer that probes once a second and acts on the first failure.
+            unready_seconds: 2,
+            // Together with `unready_seconds`, shorter than the 30 s after which container runtimes kill the process.
             drain_seconds: 20,
             // Scrub weekly, so that corruption is found while the other replicas are still intact.
             scrub_interval_hours: 24 * 7,
@@ -141,6 +144,7 @@ impl Keys {
             ("hint-mib", &mut self.hint_mib, 0..=1 << 20),
             ("sweep-interval-seconds", &mut self.sweep_interval_seconds, 1..=7 * 86400),
             ("connections-max", &mut self.connections_max, 1..=1_000_000),
+            ("unready-seconds", &mut self.unready_seconds, 0..=600),
             ("drain-seconds", &mut self.drain_seconds, 0..=600),
             ("scrub-interval-hours", &mut self.scrub_interval_hours, 0..=24 * 365),
             ("scrub-share-percent", &mut self.scrub_share_percent, 1..=100),

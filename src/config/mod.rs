@@ -34,6 +34,8 @@ pub(crate) struct Settings {
     pub(crate) admin: ListenAt,
     /// The addresses of the REST and gRPC port.
     pub(crate) http: ListenAt,
+    /// How long a stopping node reports that it is not ready while it still serves.
+    pub(crate) unready_period: Duration,
     /// How long a stopping node waits for requests in flight.
     pub(crate) drain_limit: Duration,
     /// The schedule of automatic scrubs, which verify the checksums of all stored data.

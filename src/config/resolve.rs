@@ -128,6 +128,7 @@ pub(crate) fn resolve(
     resolve_memory(&mut node, &keys, machine);
     check_memory(&node, machine.memory, &keys, &mut problems);
     problems.none_or(Settings {
+        unready_period: Duration::from_secs(keys.unready_seconds as u64),
         drain_limit: Duration::from_secs(keys.drain_seconds as u64),
         scrub: ScrubSchedule {
             interval: Duration::from_secs(3600 * keys.scrub_interval_hours as u64),

@@ -30,6 +30,8 @@ impl Child {
             .arg("--config")
             .arg(&node.config)
             .args(["--stop-with-parent", &std::process::id().to_string()])
+            // No load balancer has to notice the stop.
+            .arg("--unready-seconds=0")
             .stdin(Stdio::null())
             .stdout(also)
             .stderr(log)

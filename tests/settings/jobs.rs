@@ -1,5 +1,6 @@
 //! Settings of the work in the background, of the log, and of a stop.
 
+use std::os::unix::net::UnixDatagram;
 use std::time::{Duration, Instant, SystemTime};
 
 use rustix::process::Signal;
@@ -7,7 +8,7 @@ use serde_json::Value;
 
 use super::started;
 use crate::support::http::Http;
-use crate::support::{eventually, metric};
+use crate::support::{SOON, TestCluster, eventually, http_get, metric};
 
 /// Settings: `sweep-interval-seconds`
 #[test]
@@ -92,4 +93,45 @@ fn a_stop_waits_for_requests_only_as_long_as_set() {
     node.signal(Signal::TERM);
     node.wait();
     assert_eq!(node.log().matches("the drain timeout expired").count(), 1, "{}", node.log());
+}
+
+/// Settings: `unready-seconds`
+#[test]
+fn a_stopping_node_is_not_ready_and_serves_as_long_as_set() {
+    let mut cluster = started(1, "unready-seconds = 600\n");
+    let node = &cluster.nodes()[0];
+    let mut kept_alive = Http::connect(node.http);
+    assert_eq!(kept_alive.ask("PUT /v1/kv/default/k", "", b"1").header("connection"), None);
+    node.signal(Signal::TERM);
+    let unready = Some((503, "not ready: draining\n".to_owned()));
+    assert!(eventually(|| http_get(node.admin, "/health/ready") == unready));
+    assert!(!node.order(&["status"]).status.success(), "a rolling restart must not go on to the next node");
+
+    let answer = kept_alive.ask("GET /v1/kv/default/k", "", b"");
+    assert_eq!((answer.status, answer.header("connection")), (200, Some("close")));
+    assert_eq!(Http::connect(node.http).ask("PUT /v1/kv/default/new", "", b"2").status, 201);
+    cluster.put("key", "value");
+    node.signal(Signal::TERM);
+    assert_eq!(cluster.node(0).wait().code(), Some(130));
+}
+
+#[test]
+fn by_default_a_stop_begins_with_two_seconds_for_load_balancers_and_systemd_is_told() {
+    let mut cluster = TestCluster::lay_out(1, 1);
+    let socket = cluster.directory.path().join("notify");
+    let systemd = UnixDatagram::bind(&socket).expect("the path is free");
+    systemd.set_read_timeout(Some(SOON)).expect("it is a socket");
+    let node = cluster.node(0);
+    node.unset("--unready-seconds");
+    node.launch_under(&["env", &format!("NOTIFY_SOCKET={}", socket.display())]);
+    let next_state = || {
+        let mut state = [0; 256];
+        let length = systemd.recv(&mut state).expect("the node reports");
+        String::from_utf8_lossy(&state[..length]).into_owned()
+    };
+    while next_state() != "READY=1\nSTATUS=serves" {}
+    let began = Instant::now();
+    node.stop();
+    assert!(Duration::from_secs(2) <= began.elapsed(), "{:?}", began.elapsed());
+    assert_eq!(next_state(), "STOPPING=1\nEXTEND_TIMEOUT_USEC=52000000");
 }

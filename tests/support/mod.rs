@@ -47,6 +47,9 @@ const MODEST: &str = "cache-mib = 64\nfilter-mib = 64\n";
 /// because nodes must compare every virtual node before they are in sync.
 pub const VNODES: u32 = 32;
 
+/// The flag with which test nodes stop without waiting for load balancers. Released programs do not know it.
+const UNREADY_SECONDS: &str = "--unready-seconds";
+
 /// The mount point of the cgroup v1 freezer. Only cgroup v1 can freeze individual threads.
 const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
@@ -157,6 +160,7 @@ impl TestCluster {
                     ("--http-listen", http.to_string()),
                     ("--redis-listen", redis.to_string()),
                     ("--shards", shards.to_string()),
+                    (UNREADY_SECONDS, "0".to_owned()),
                 ];
                 let join = (1 < count).then(|| ("--join", join.join(",")));
                 let arguments = arguments.into_iter().chain(join).flat_map(|(flag, value)| [flag.to_owned(), value]);
@@ -313,11 +317,17 @@ impl TestNode {
     /// Like `launch`, but through a wrapper: the node's command line is appended to `program`, which must exec it.
     pub fn launch_under(&mut self, program: &[&str]) {
         let own = self.program.to_str().expect("the path is text");
+        let mut arguments = self.arguments.clone();
+        if own != env!("CARGO_BIN_EXE_rondo")
+            && let Some(place) = arguments.iter().position(|argument| argument == UNREADY_SECONDS)
+        {
+            arguments.drain(place..place + 2);
+        }
         let command = [program, &[own]].concat();
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log).expect("log file opens");
         let child = Command::new(command[0])
             .args(&command[1..])
-            .args(&self.arguments)
+            .args(arguments)
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("log file is shared"))
             .stderr(log)

@@ -297,10 +297,21 @@ impl Node {
         &self.failures
     }
 
+    /// Makes the node report the phase [`Phase::Draining`], and with it that it is not ready. It serves as usual until
+    /// [`Node::drain`].
+    pub fn announce_stop(&self) {
+        self.life.is_draining.store(true, Ordering::Release);
+    }
+
+    /// True from [`Node::announce_stop`] or [`Node::drain`] on.
+    pub fn is_stop_announced(&self) -> bool {
+        self.life.is_draining.load(Ordering::Acquire)
+    }
+
     /// Refuses new connections and requests, then waits until the requests in progress are answered or `limit` has
     /// passed. Returns the number still unanswered. The node keeps serving peers until [`Node::stop`].
     pub fn drain(&self, limit: Duration) -> usize {
-        self.life.is_draining.store(true, Ordering::Release);
+        self.announce_stop();
         self.watches.iter().for_each(|watch| watch.order(rondo_driver::ShardPhase::Draining));
         for listener in &self.listeners {
             // Shutting the listener down wakes the accepting task, which then exits. Ignore errors, because it may have
@@ -461,7 +472,7 @@ impl Node {
     pub(crate) fn phase(&self) -> Phase {
         if self.life.has_failed.load(Ordering::Acquire) {
             Phase::Failed
-        } else if self.life.is_draining.load(Ordering::Acquire) {
+        } else if self.is_stop_announced() {
             Phase::Draining
         } else {
             Phase::Serving

@@ -38,7 +38,7 @@ pub fn launch(
     let settings = format!(
         "cluster = \"faults\"\nname = \"n{index}\"\nrack = \"r{index}\"\ndata = {data:?}\njoin = [{}]\n\
          listen = \"{client}\"\npeer-listen = \"{peer}\"\nadmin-listen = \"{admin}\"\nhttp-listen = \"{http}\"\nredis-listen = \"\"\n\
-         memtable-mib = 1\ncache-mib = 1\nstore-cache-mib = 8\ndrain-seconds = 5\n",
+         memtable-mib = 1\ncache-mib = 1\nstore-cache-mib = 8\nunready-seconds = 0\ndrain-seconds = 5\n",
         join.join(", ")
     );
     let encryption = cluster_key_file.map(|file| format!("cluster-key-file = {file:?}\n"));
