@@ -94,6 +94,10 @@ pub(crate) struct CommonArguments {
     /// histograms
     #[arg(long, value_name = "URL", value_parser = parse_target, conflicts_with_all = ["addr", "read", "write", "strict", "keyspace"])]
     pub(crate) target: Option<String>,
+    /// Send through the Rust client library, as programs do. It routes, hedges and retries; the load generator repeats
+    /// nothing. --connections times --depth calls are in progress, on the library's own connections
+    #[arg(long, conflicts_with_all = ["target", "unrouted", "retry_for", "no_retry_unknown"])]
+    pub(crate) client: bool,
     /// The keyspace. In a register keyspace each write uses consensus
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(crate) keyspace: String,
@@ -106,7 +110,7 @@ pub(crate) struct CommonArguments {
     /// Use strict quorums: only the key's replicas count [default: the keyspace's]
     #[arg(long)]
     pub(crate) strict: bool,
-    /// How long each attempt may take (at most 60s)
+    /// How long each attempt may take; with --client, the whole call (at most 60s)
     #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "2s")]
     pub(crate) timeout: Duration,
     /// How long an operation is retried after refusals and lost connections before it counts as failed
@@ -269,6 +273,10 @@ mod tests {
             check(&format!("run --target {wrong}"), false);
         }
         check("run --target redis://localhost:6379 --addr localhost:7600", false);
+        check("run --client -c 4 -d 8", true);
+        for own in ["--target redis://localhost:6379", "--unrouted", "--retry-for 1s", "--no-retry-unknown"] {
+            check(&format!("run --client {own}"), false);
+        }
         check("run --ttl 5s", true);
         check("run --ttl 0s", false);
         check("run --ttl 5s --record file", false);

@@ -52,7 +52,7 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
 pub(crate) const STAMP_BYTES: usize = 24;
 /// Maximum size of a workload file, in bytes. Real ones have a few lines.
 pub(crate) const WORKLOAD_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum size of a result file, in bytes. A result grows by a few hundred bytes per second of the run.
+/// Maximum size of a result file, in bytes. A result grows by about 700 bytes per second of the run.
 pub(crate) const RESULT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// If a thread is busy for more than this fraction of the time, the load generator is the bottleneck.
@@ -60,6 +60,11 @@ pub(crate) const BUSY_SHARE_MAX: f64 = 0.97;
 /// Threshold for reporting the load generator itself as the bottleneck, as a fraction of the p99 latency. It is
 /// compared with the p99 send lag (how late requests were sent).
 pub(crate) const LAG_SHARE_MAX: f64 = 0.5;
+/// A second has low steal time if the host withheld less than this percentage of one core. 2 % are 20 ms, which one
+/// stall of that length turns into a P99 above 10 ms.
+pub(crate) const LOW_STEAL_PERCENT: u64 = 2;
+/// The remainder at the end of a run counts as a whole second from this length on.
+pub(crate) const WHOLE_SECOND_MIN: Duration = Duration::from_millis(500);
 /// Relative precision of the search for the peak rate. The search ends when the lowest failing rate is within this
 /// fraction of the highest passing rate.
 pub(crate) const PEAK_PRECISION: f64 = 0.05;

@@ -15,6 +15,7 @@ mod dialogue;
 mod find_peak;
 mod interrupt;
 mod keys;
+mod library;
 mod limits;
 mod measure;
 mod metrics;
@@ -28,9 +29,12 @@ mod report;
 mod routes;
 mod server_cpu;
 mod slo;
+mod sockets;
+mod steal;
 mod step;
 mod tally;
 mod threads;
+mod timeline;
 mod value;
 mod watch;
 mod worker;
@@ -168,11 +172,16 @@ fn step(timed: &TimedArguments, factors: &[f64]) -> io::Result<bool> {
     let is_interrupted = interrupt::is_interrupted();
     let text = match peak {
         _ if is_interrupted && steps.is_empty() => "interrupted before the first step\n".to_owned(),
-        Some(_) => step::as_text(&steps),
+        Some(_) => step::as_text(&steps, timed.common.client),
         None => "cannot find the peak throughput: requests timed out at every rate\n".to_owned(),
     };
-    let document =
-        json!({ "peak_per_second": peak, "trials": trials, "steps": steps, "is_interrupted": is_interrupted });
+    let document = json!({
+        "peak_per_second": peak,
+        "trials": trials,
+        "steps": steps,
+        "is_interrupted": is_interrupted,
+        "through_client": timed.common.client,
+    });
     publish(&timed.common, &text, document)?;
     Ok(peak.is_some())
 }

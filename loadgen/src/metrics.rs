@@ -12,7 +12,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::limits::METRICS_UPKEEP;
 use crate::tally::{Kind, Tally};
-use crate::watch::Second;
+use crate::timeline::Second;
 
 /// Upper bounds of the latency histogram buckets, in seconds. They match the server's buckets, with extra ones at the
 /// top for outages.

@@ -7,10 +7,11 @@ use comfy_table::Table;
 use core::time::Duration;
 
 use crate::keys;
-use crate::limits::{BAD_KEYS_SHOWN, STAMP_BYTES};
+use crate::limits::{BAD_KEYS_SHOWN, LOW_STEAL_PERCENT, STAMP_BYTES};
 use crate::measure::Measured;
 use crate::plan::{Plan, Work};
-use crate::tally::{Kind, MISSES};
+use crate::tally::{Kind, MISSES, Tally};
+use crate::timeline::{Second, Timeline};
 use crate::value::Wrong;
 use crate::watch::Result;
 pub(crate) use json::{add_circumstances, as_json};
@@ -28,9 +29,12 @@ pub(crate) fn as_text(Measured { plan, result, verdicts }: &Measured) -> String 
     for (kind, failure, count) in tally.failures() {
         line(format!("failed: {} {failure} {count}", kind.name()));
     }
+    line(repetitions(plan, tally));
+    result.timeline.worst().map(worst_second).into_iter().chain(steal_time(&result.timeline)).for_each(&mut line);
     for (what, count) in [
         ("gets that found nothing", tally.not_found),
         ("retries", tally.retries),
+        ("sent to another node, because the connections to the first were full or closed", tally.rerouted),
         ("late answers", tally.late_answers),
         ("connections lost", tally.connections_lost),
         ("requests that were due and could be sent only after the end", tally.behind),
@@ -78,6 +82,50 @@ pub(crate) fn as_text(Measured { plan, result, verdicts }: &Measured) -> String 
     text
 }
 
+/// Says which rules routed and retried the requests.
+pub(crate) fn sender(is_through_client: bool) -> &'static str {
+    if is_through_client {
+        "sent through the client library, with its routing, hedging and retries"
+    } else {
+        "sent with the load generator's own routing and retries (--client shows what programs see)"
+    }
+}
+
+/// Names the attempts that the load generator repeated, and that a program might have seen fail.
+fn repetitions(plan: &Plan, tally: &Tally) -> String {
+    let repeated = tally.repeated().map(|(kind, after, count)| format!("{count} x {} after {after}", kind.name()));
+    let repeated = repeated.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "nothing".to_owned());
+    match &plan.common.target {
+        Some(_redis) => format!("repeated by the load generator: {repeated}"),
+        None if plan.common.client => sender(true).to_owned(),
+        None => format!("{}; repeated: {repeated}", sender(false)),
+    }
+}
+
+fn worst_second(second: &Second) -> String {
+    let Second { done, failed, began_at_unix_seconds, .. } = *second;
+    let [p99, max] = [second.p99_micros, second.max_micros].map(|micros| shown(micros.map(Duration::from_micros)));
+    let of_day = began_at_unix_seconds as u64 % 86_400;
+    let began = format!("{:02}:{:02}:{:02} UTC", of_day / 3600, of_day / 60 % 60, of_day % 60);
+    let steal = second.steal_percent.map(|percent| format!(", steal time {percent}%")).unwrap_or_default();
+    format!("worst second: from {began}, {done} done, {failed} failed, p99 {p99}, max {max}{steal}")
+}
+
+/// Formats the steal time, if any second had enough of it to distort the latencies.
+fn steal_time(timeline: &Timeline) -> Option<String> {
+    let is_stolen = |second: &Second| !second.is_warmup && Some(LOW_STEAL_PERCENT) <= second.steal_percent;
+    let percent = timeline.steal_percent().filter(|_| timeline.seconds.iter().any(is_stolen))?;
+    let (seconds, p99) = (timeline.low_steal_seconds(), shown(timeline.low_steal.latency(None, 99.0)));
+    Some(format!(
+        "steal time on this machine: {percent:.0}% of one core; the {seconds} seconds with less than \
+         {LOW_STEAL_PERCENT}% have a p99 of {p99}"
+    ))
+}
+
+fn shown(latency: Option<Duration>) -> String {
+    latency.map_or("-".to_owned(), |latency| format!("{latency:.2?}"))
+}
+
 /// Formats the load generator's own CPU use and send lag.
 fn own_cost(result: &Result) -> String {
     let (own, tally) = (&result.own_cost, &result.measured);
@@ -114,7 +162,6 @@ fn latencies(result: &Result) -> Table {
     table.set_header(["", "done", "per second", "failed", "mean"].into_iter().chain(names));
     let tally = &result.measured;
     for kind in Kind::ALL.into_iter().filter(|kind| tally.done(*kind) + tally.failed(*kind) != 0) {
-        let shown = |latency: Option<Duration>| latency.map_or("-".to_owned(), |latency| format!("{latency:.2?}"));
         let points = PERCENTILES.iter().map(|(_, percent)| shown(tally.latency(Some(kind), *percent)));
         let done = tally.done(kind);
         let rate = format!("{:.0}", result.per_second(done));

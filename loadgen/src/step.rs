@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::find_peak::{self, Trial};
 use crate::limits::GOOD_SHARE_MIN;
 use crate::measure::Measured;
+use crate::report;
 use crate::watch::Result;
 
 /// The result at one offered rate.
@@ -20,6 +21,7 @@ pub(crate) struct Step {
     pub(crate) offered_per_second: f64,
     pub(crate) good_per_second: f64,
     pub(crate) failed_per_second: f64,
+    pub(crate) retries_per_second: f64,
     pub(crate) p50_micros: Option<f64>,
     pub(crate) p99_micros: Option<f64>,
     /// Why the load generator was the bottleneck, if it was.
@@ -36,6 +38,7 @@ impl Step {
             offered_per_second: offered,
             good_per_second: result.per_second(tally.done_within(timeout)),
             failed_per_second: result.per_second(tally.failed_total()),
+            retries_per_second: result.per_second(tally.retries),
             p50_micros: micros(50.0),
             p99_micros: micros(99.0),
             was_the_limit: result.own_cost.limit(tally),
@@ -54,7 +57,7 @@ pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     trial
 }
 
-pub(crate) fn as_text(steps: &[Step]) -> String {
+pub(crate) fn as_text(steps: &[Step], is_through_client: bool) -> String {
     let mut table = Table::new();
     table.set_header([
         "x peak",
@@ -62,6 +65,7 @@ pub(crate) fn as_text(steps: &[Step]) -> String {
         "answered in time/s",
         "of the best",
         "failed/s",
+        "retries/s",
         "p50",
         "p99",
         "load generator",
@@ -77,10 +81,11 @@ pub(crate) fn as_text(steps: &[Step]) -> String {
             format!("{:.0}", step.good_per_second),
             format!("{:.0}%", step.good_per_second / best * 100.0),
             format!("{:.0}", step.failed_per_second),
+            format!("{:.0}", step.retries_per_second),
             time(step.p50_micros),
             time(step.p99_micros),
             if step.was_the_limit.is_some() { "LOAD GENERATOR WAS THE LIMIT" } else { "" }.to_owned(),
         ]);
     }
-    format!("{table}\n")
+    format!("{table}\n{}\n", report::sender(is_through_client))
 }

@@ -29,6 +29,10 @@ pub(crate) struct Tally {
     pub(crate) not_found: u64,
     /// The number of retries: attempts after an operation's first.
     pub(crate) retries: u64,
+    /// The retries that the load generator itself made, by the error of the attempt before.
+    repeated: BTreeMap<(Kind, &'static str), u64>,
+    /// Attempts that went to another node, because the connections to the first choice were full or closed.
+    pub(crate) rerouted: u64,
     /// Replies that arrived for abandoned requests.
     pub(crate) late_answers: u64,
     /// Connections that ended while they were in use.
@@ -74,6 +78,8 @@ impl Tally {
             failures: BTreeMap::new(),
             not_found: 0,
             retries: 0,
+            repeated: BTreeMap::new(),
+            rerouted: 0,
             late_answers: 0,
             connections_lost: 0,
             behind: 0,
@@ -97,6 +103,12 @@ impl Tally {
         *self.failures.entry((kind, failure)).or_default() += 1;
     }
 
+    /// Records that the load generator sends an operation again after the error `after`.
+    pub(crate) fn record_repeated(&mut self, kind: Kind, after: &'static str) {
+        self.retries += 1;
+        *self.repeated.entry((kind, after)).or_default() += 1;
+    }
+
     /// Adds the measurements of another tally, such as that of another thread or another second.
     pub(crate) fn add(&mut self, other: &Tally) {
         for (sum, more) in self.latencies.iter_mut().zip(&other.latencies) {
@@ -106,6 +118,10 @@ impl Tally {
         for (failure, count) in &other.failures {
             *self.failures.entry(*failure).or_default() += count;
         }
+        for (repeated, count) in &other.repeated {
+            *self.repeated.entry(*repeated).or_default() += count;
+        }
+        self.rerouted += other.rerouted;
         self.not_found += other.not_found;
         self.retries += other.retries;
         self.late_answers += other.late_answers;
@@ -149,6 +165,11 @@ impl Tally {
     /// Iterates over the failures as tuples of operation kind, error name and count.
     pub(crate) fn failures(&self) -> impl Iterator<Item = (Kind, &'static str, u64)> {
         self.failures.iter().map(|((kind, failure), count)| (*kind, *failure, *count))
+    }
+
+    /// Iterates over the load generator's own retries as tuples of operation kind, error name and count.
+    pub(crate) fn repeated(&self) -> impl Iterator<Item = (Kind, &'static str, u64)> {
+        self.repeated.iter().map(|((kind, after), count)| (*kind, *after, *count))
     }
 
     /// The fraction of operations that failed; `None` if there were no operations.

@@ -1,8 +1,7 @@
 //! The worker threads of the load generator. Each has its own connections and event loop; they share no mutable state.
 //!
-//! Each loop iteration sends the requests whose scheduled time has come. It then waits on the sockets until the next
-//! scheduled time, and processes the replies. All replies from one socket read are processed together, and the requests
-//! that they trigger are sent with one write.
+//! A thread connects, waits for the common start, and turns its event loop until the last operation has ended. It
+//! reports its results at each whole second of the run.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -13,16 +12,16 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use core_affinity::CoreId;
 use rondo_client::Routing;
-use rondo_protocol::now;
-use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
-use rustix::fd::OwnedFd;
 
-use crate::connection::{Connection, Input, greet};
-use crate::limits::{EVENTS_MAX, REPORTS_MAX, START_TICK, TICK};
+use crate::library::LibraryLoop;
+use crate::limits::REPORTS_MAX;
 use crate::own_cost::{OwnCost, ThreadClock};
 use crate::plan::Plan;
+use crate::sockets::SocketLoop;
 use crate::tally::Tally;
-use crate::worker::{Recent, Worker};
+use crate::worker::Worker;
+
+const SECOND_NANOS: u64 = 1_000_000_000;
 
 /// A message from a worker thread to the main thread, where [`Watch`](crate::watch::Watch) collects the results.
 #[derive(Debug)]
@@ -38,6 +37,35 @@ pub(crate) enum Report {
         after: Duration,
     },
     Failed(io::Error),
+}
+
+/// A worker thread's results since its previous report.
+#[derive(Debug)]
+pub(crate) struct Recent {
+    pub(crate) thread: usize,
+    /// The time of the report, since the start of the run.
+    pub(crate) until: Duration,
+    /// Whether the thread has finished.
+    pub(crate) is_last: bool,
+    pub(crate) tally: Tally,
+    pub(crate) connections: usize,
+    pub(crate) backlog: u64,
+    pub(crate) record_lines: Vec<u8>,
+    /// The fraction of the time since the previous report in which the thread was busy.
+    pub(crate) busy_share: f64,
+}
+
+/// The I/O of one thread: it sends the operations of a [`Worker`], and passes their results to it.
+pub(crate) trait EventLoop {
+    fn worker(&mut self) -> &mut Worker;
+    /// True once the run can start.
+    fn is_ready(&self) -> bool;
+    /// Sets the start of the run. No operation is sent until then.
+    fn start(&mut self, at: Instant);
+    /// Sends the operations that are due, and waits for results for at most one tick.
+    fn turn(&mut self) -> io::Result<()>;
+    /// The number of open connections.
+    fn connections(&self) -> usize;
 }
 
 /// The common start time of all threads, set once all are ready.
@@ -57,7 +85,7 @@ impl Threads {
         for number in 0..plan.threads() {
             let (plan, routing, reports, start) = (plan.clone(), routing.clone(), reports.clone(), start.clone());
             thread::Builder::new().name(format!("load-{number}")).spawn(move || {
-                let ended = Thread::new(plan, number, routing).and_then(|thread| thread.run(&reports, &start));
+                let ended = Thread { plan, number, reports: &reports }.run(routing, &start);
                 // A send error can be ignored: the receiver is dropped only when the process exits.
                 let _ = reports.send(ended.unwrap_or_else(Report::Failed));
             })?;
@@ -66,237 +94,79 @@ impl Threads {
     }
 }
 
-#[derive(Debug)]
-struct Thread {
+struct Thread<'a> {
     plan: Arc<Plan>,
-    worker: Worker,
-    /// This thread's connections. An index into this list is called a lane.
-    connections: Vec<Connection>,
-    epoll: OwnedFd,
-    input: Input,
-    clock: ThreadClock,
-    /// The zero point of the clock that this thread's connections use. Times are passed to their protocol state
-    /// relative to this instant.
-    began_at: Instant,
-    /// The start of the run, once all threads are ready.
-    started_at: Option<Instant>,
-    connections_looked_at: Instant,
+    number: usize,
+    reports: &'a flume::Sender<Report>,
 }
 
-impl Thread {
-    fn new(plan: Arc<Plan>, number: usize, routing: Arc<Routing>) -> io::Result<Thread> {
-        if let Some(&id) = plan.common.cpus.get(number)
+impl Thread<'_> {
+    fn run(self, routing: Arc<Routing>, start: &Start) -> io::Result<Report> {
+        if let Some(&id) = self.plan.common.cpus.get(self.number)
             && !core_affinity::set_for_current(CoreId { id })
         {
             return Err(io::Error::other(format!("cannot pin a thread to processor {id}")));
         }
         // Minimise the timer slack, because the default can delay a wake-up by 50 us.
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
-        let now = Instant::now();
-        Ok(Thread {
-            worker: Worker::new(plan.clone(), number, routing),
-            plan,
-            connections: Vec::new(),
-            epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
-            input: Input::default(),
-            clock: ThreadClock::default(),
-            began_at: now,
-            started_at: None,
-            connections_looked_at: now,
-        })
+        let worker = Worker::new(self.plan.clone(), self.number, routing);
+        if self.plan.common.client {
+            self.drive(LibraryLoop::connect(&self.plan, worker)?, start)
+        } else {
+            self.drive(SocketLoop::connect(self.plan.clone(), worker)?, start)
+        }
     }
 
-    /// Connects, waits for the common start, and runs the event loop until the last operation has ended.
-    fn run(mut self, reports: &flume::Sender<Report>, start: &Start) -> io::Result<Report> {
-        self.open_connections(self.began_at);
-        // Wait for all handshakes before starting. Otherwise the connections that opened first would get more than
-        // their share of the requests.
-        while !self.worker.is_connected() || self.connections.iter().any(Connection::is_greeting) {
-            self.turn()?;
+    fn drive(&self, mut events: impl EventLoop, start: &Start) -> io::Result<Report> {
+        while !events.is_ready() {
+            events.turn()?;
         }
-        let _ = reports.send(Report::Ready);
-        while self.started_at.is_none() {
-            self.turn()?;
-            self.started_at = start.get().copied();
-        }
+        let _ = self.reports.send(Report::Ready);
+        let started_at = loop {
+            events.turn()?;
+            if let Some(started_at) = start.get() {
+                break *started_at;
+            }
+        };
+        let now = || nanos_since(Some(started_at));
         let wall_clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let wall_clock = (wall_clock.as_nanos() as u64).saturating_sub(self.now());
-        self.worker.start(self.session_clock(self.started_at.unwrap_or(self.began_at)), wall_clock);
-        let mut reported_at = 0;
-        self.clock.busy_share_since_last(0);
-        while !self.worker.is_finished() {
-            self.turn()?;
-            let now = self.now();
-            self.clock.look(self.plan.window(), now);
-            if now - reported_at >= 1_000_000_000 {
-                reported_at = now;
-                self.worker.read_clocks(now);
-                self.report_recent(reports, now);
+        events.worker().set_wall_clock_at_start((wall_clock.as_nanos() as u64).saturating_sub(now()));
+        events.start(started_at);
+        let (mut clock, mut report_at) = (ThreadClock::default(), SECOND_NANOS);
+        clock.busy_share_since_last(0);
+        while !events.worker().is_finished() {
+            events.turn()?;
+            let now = now();
+            clock.look(self.plan.window(), now);
+            if report_at <= now {
+                report_at = (now / SECOND_NANOS + 1) * SECOND_NANOS;
+                events.worker().read_clocks(now);
+                self.report_recent(&mut events, &mut clock, now, false);
             }
         }
-        let now = self.now();
-        self.report_recent(reports, now);
-        let own_cost = self.clock.finish(self.plan.window(), now);
-        let measured = Box::new(self.worker.sum_up(now));
+        let now = now();
+        self.report_recent(&mut events, &mut clock, now, true);
+        let own_cost = clock.finish(self.plan.window(), now);
+        let measured = Box::new(events.worker().sum_up(now));
         Ok(Report::Finished { measured, own_cost, after: Duration::from_nanos(now) })
     }
 
-    fn report_recent(&mut self, reports: &flume::Sender<Report>, now: u64) {
-        let recent = self.worker.recent(now, self.clock.busy_share_since_last(now));
-        let _ = reports.send(Report::Recent(Box::new(recent)));
+    fn report_recent(&self, events: &mut impl EventLoop, clock: &mut ThreadClock, now: u64, is_last: bool) {
+        let recent = Recent {
+            thread: self.number,
+            until: Duration::from_nanos(now),
+            is_last,
+            tally: events.worker().take_recent(),
+            connections: events.connections(),
+            backlog: events.worker().backlog(now),
+            record_lines: core::mem::take(&mut events.worker().record_lines),
+            busy_share: clock.busy_share_since_last(now),
+        };
+        let _ = self.reports.send(Report::Recent(Box::new(recent)));
     }
+}
 
-    /// Returns the nanoseconds since the start of the run, or 0 if the run has not started.
-    fn now(&self) -> u64 {
-        self.started_at.map_or(0, |started_at| started_at.elapsed().as_nanos() as u64)
-    }
-
-    /// Converts `moment` to the time scale of the protocol sessions, which counts from `began_at`.
-    fn session_clock(&self, moment: Instant) -> now::Instant {
-        now::Instant::default() + moment.saturating_duration_since(self.began_at)
-    }
-
-    fn turn(&mut self) -> io::Result<()> {
-        self.look_at_connections();
-        let now = self.now();
-        if self.started_at.is_some() {
-            self.worker.turn(now);
-            self.send_all();
-        }
-        let tick = if self.started_at.is_some() { TICK } else { START_TICK };
-        let due = self.worker.next_due().map_or(tick, |due| Duration::from_nanos(due.saturating_sub(now)));
-        let mut events =
-            [epoll::Event { flags: epoll::EventFlags::empty(), data: epoll::EventData::new_u64(0) }; EVENTS_MAX];
-        let count = self.wait(&mut events, due.min(tick))?;
-        for event in &events[..count] {
-            let lane = event.data.u64() as usize;
-            if self.serve(lane).is_err() {
-                self.lose(lane);
-            }
-            // At a fixed rate (open loop), send after each event to stay on schedule. Otherwise, batch the socket
-            // writes until all events are handled.
-            if self.worker.is_open_loop() {
-                self.send_all();
-            }
-        }
-        self.send_all();
-        Ok(())
-    }
-
-    /// Waits at most `timeout` for socket events. Short waits use `poll`, because the millisecond resolution of
-    /// `epoll_wait` is too coarse to send requests on schedule.
-    fn wait(&self, events: &mut [epoll::Event], timeout: Duration) -> io::Result<usize> {
-        let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if timeout == TICK {
-            let tick = Timespec { tv_nsec: TICK.subsec_nanos().into(), ..zero };
-            return match epoll::wait(&self.epoll, events, Some(&tick)) {
-                Err(rustix::io::Errno::INTR) => Ok(0),
-                count => Ok(count?),
-            };
-        }
-        let count = epoll::wait(&self.epoll, &mut *events, Some(&zero))?;
-        if count != 0 || timeout.is_zero() {
-            return Ok(count);
-        }
-        let timeout = Timespec { tv_sec: 0, tv_nsec: timeout.subsec_nanos().into() };
-        match poll(&mut [PollFd::new(&self.epoll, PollFlags::IN)], Some(&timeout)) {
-            Ok(0) | Err(rustix::io::Errno::INTR) => Ok(0),
-            Ok(_) => Ok(epoll::wait(&self.epoll, events, Some(&zero))?),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Handles a readiness event for the socket of the connection at index `lane`.
-    fn serve(&mut self, lane: usize) -> io::Result<()> {
-        match &mut self.connections[lane] {
-            Connection::Apart { .. } => return Ok(()),
-            Connection::Greeting { socket, dialogue, hello, .. } => {
-                socket.send(hello)?;
-                while let Some(received) = socket.receive(&mut self.input)? {
-                    let clock = now::Instant::default() + self.began_at.elapsed();
-                    if greet(dialogue, received.bytes, clock)? {
-                        self.welcome(lane);
-                        break;
-                    }
-                    // With TLS, `HELLO` can be sent only after the TLS handshake.
-                    socket.send(hello)?;
-                    if received.is_all {
-                        break;
-                    }
-                }
-            }
-            Connection::Open { socket } => {
-                // Flush pending output first, because this event may mean that the socket has become writable.
-                socket.send(&mut self.worker.lanes[lane].out)?;
-                while let Some(received) = socket.receive(&mut self.input)? {
-                    let moment = Instant::now();
-                    let now = self.started_at.map_or(0, |start| (moment - start).as_nanos() as u64);
-                    let clock = now::Instant::default() + (moment - self.began_at);
-                    self.worker.receive(lane, received.bytes, now, clock)?;
-                    socket.send(&mut self.worker.lanes[lane].out)?;
-                    if received.is_all {
-                        break;
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Marks the connection at index `lane` as open after its handshake, and passes its protocol state to this thread's
-    /// `Worker`.
-    fn welcome(&mut self, lane: usize) {
-        let connection = core::mem::replace(&mut self.connections[lane], Connection::apart(self.began_at));
-        let Connection::Greeting { socket, dialogue, .. } = connection else { return };
-        self.connections[lane] = Connection::Open { socket };
-        self.worker.opened(lane, *dialogue);
-        self.open_connections(Instant::now());
-    }
-
-    fn lose(&mut self, lane: usize) {
-        self.connections[lane] = Connection::apart(Instant::now());
-        let now = self.now();
-        self.worker.closed(lane, now);
-    }
-
-    /// Opens the connections that this thread's `Worker` needs and that do not exist yet.
-    fn open_connections(&mut self, now: Instant) {
-        for lane in self.connections.len()..self.worker.lanes.len() {
-            self.connections.push(Connection::apart(now));
-            self.open(lane, now);
-        }
-    }
-
-    fn open(&mut self, lane: usize, now: Instant) {
-        let target = self.worker.target(lane);
-        self.connections[lane] = Connection::open(&target, self.plan.login.as_ref(), lane, &self.epoll, now)
-            .unwrap_or_else(|_| Connection::apart(now));
-    }
-
-    /// Reconnects lost connections after a delay, and aborts handshakes that have timed out.
-    fn look_at_connections(&mut self) {
-        let now = Instant::now();
-        if now.duration_since(self.connections_looked_at) < TICK {
-            return;
-        }
-        self.connections_looked_at = now;
-        for lane in 0..self.connections.len() {
-            match &self.connections[lane] {
-                Connection::Apart { again_at } if *again_at <= now => self.open(lane, now),
-                Connection::Greeting { until, .. } if *until <= now => self.lose(lane),
-                Connection::Apart { .. } | Connection::Greeting { .. } | Connection::Open { .. } => {}
-            }
-        }
-    }
-
-    /// Sends all queued requests, with one write for each connection.
-    fn send_all(&mut self) {
-        while let Some(lane) = self.worker.to_send.pop() {
-            if let Connection::Open { socket } = &mut self.connections[lane]
-                && socket.send(&mut self.worker.lanes[lane].out).is_err()
-            {
-                self.lose(lane);
-            }
-        }
-    }
+/// Returns the nanoseconds since the start of the run, or 0 if the run has not started.
+pub(crate) fn nanos_since(started_at: Option<Instant>) -> u64 {
+    started_at.map_or(0, |started_at| started_at.elapsed().as_nanos() as u64)
 }

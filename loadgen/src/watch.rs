@@ -2,9 +2,10 @@
 //! servers' CPU time, and adds up the results.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -14,9 +15,10 @@ use crate::metrics::LoadMetrics;
 use crate::own_cost::OwnCost;
 use crate::plan::{Plan, Work};
 use crate::server_cpu;
+use crate::steal;
 use crate::tally::{MISSES, Tally};
-use crate::threads::{Report, Threads};
-use crate::worker::Recent;
+use crate::threads::{Recent, Report, Threads};
+use crate::timeline::{Sample, Second, Timeline};
 
 /// The combined result of all threads.
 #[derive(Debug)]
@@ -28,8 +30,7 @@ pub(crate) struct Result {
     pub(crate) server_cpu: Option<Duration>,
     /// The load generator's own CPU use.
     pub(crate) own_cost: OwnCost,
-    /// The results of each second.
-    pub(crate) timeline: Vec<Second>,
+    pub(crate) timeline: Timeline,
 }
 
 impl Result {
@@ -37,18 +38,6 @@ impl Result {
     pub(crate) fn per_second(&self, count: u64) -> f64 {
         if self.took.is_zero() { 0.0 } else { count as f64 / self.took.as_secs_f64() }
     }
-}
-
-/// The statistics for one second of the run. Seconds of the warm-up have them too.
-#[derive(Clone, Debug, serde::Serialize)]
-pub(crate) struct Second {
-    pub(crate) second: u64,
-    pub(crate) done: u64,
-    pub(crate) failed: u64,
-    pub(crate) retries: u64,
-    pub(crate) backlog: u64,
-    pub(crate) connections: usize,
-    pub(crate) p99_micros: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -60,9 +49,13 @@ pub(crate) struct Watch<'a> {
     started_at: Instant,
     /// The servers' CPU time at the start and end of the measured window.
     server_cpu: Vec<Duration>,
-    /// The progress reports received from the worker threads for the current second.
-    recent: Vec<Recent>,
-    timeline: Vec<Second>,
+    /// The reports for the seconds that not all threads have reported yet.
+    recent: BTreeMap<u64, Vec<Recent>>,
+    /// For each thread, the last second that it has reported; `u64::MAX` once it has finished.
+    reported: Vec<u64>,
+    /// The machine's steal time at the end of the timeline.
+    stolen: Option<Duration>,
+    timeline: Timeline,
     done: u64,
     /// The warning that most gets find nothing has been shown.
     has_told_misses: bool,
@@ -78,8 +71,10 @@ impl<'a> Watch<'a> {
             metrics: plan.common.metrics_listen.map(|_| LoadMetrics::new()),
             started_at: Instant::now(),
             server_cpu: Vec::new(),
-            recent: Vec::new(),
-            timeline: Vec::new(),
+            recent: BTreeMap::new(),
+            reported: vec![0; plan.threads()],
+            stolen: None,
+            timeline: timeline_from_now(plan),
             done: 0,
             has_told_misses: false,
         }
@@ -104,6 +99,7 @@ impl<'a> Watch<'a> {
                 }
             }
         }
+        (self.timeline, self.stolen) = (timeline_from_now(self.plan), steal::total());
         self.started_at = Instant::now();
         // Ignore the result: `set` fails only on a second call, and this is the only call.
         let _ = threads.start.set(self.started_at);
@@ -168,47 +164,47 @@ impl<'a> Watch<'a> {
         if let Some(record) = &mut self.record {
             record.write_all(&recent.record_lines)?;
         }
-        self.recent.push(recent);
-        if self.recent.len() < self.plan.threads() {
-            return Ok(());
+        let second = recent.until.as_secs() + u64::from(recent.is_last);
+        self.reported[recent.thread] = if recent.is_last { u64::MAX } else { second };
+        self.recent.entry(second).or_default().push(recent);
+        let complete = self.reported.iter().copied().min().unwrap_or_default();
+        while let Some(reports) = self.recent.first_entry().filter(|reports| *reports.key() <= complete) {
+            let reports = reports.remove();
+            self.end_second(&reports);
         }
-        let mut tally = Tally::new();
-        let (mut backlog, mut connections, mut busy_share) = (0, 0, 0f64);
-        for recent in self.recent.drain(..) {
+        Ok(())
+    }
+
+    /// Adds up the reports of one second, shows the sum and appends it to the timeline.
+    fn end_second(&mut self, reports: &[Recent]) {
+        let before = core::mem::replace(&mut self.stolen, steal::total());
+        let stolen = self.stolen.zip(before).map(|(now, before)| now.saturating_sub(before));
+        let (mut tally, mut sample, mut busy_share) = (Tally::new(), Sample { stolen, ..Sample::default() }, 0f64);
+        for recent in reports {
             tally.add(&recent.tally);
-            backlog += recent.backlog;
-            connections += recent.connections;
+            sample.until = sample.until.max(recent.until);
+            sample.backlog += recent.backlog;
+            sample.connections += recent.connections;
             busy_share = busy_share.max(recent.busy_share);
         }
-        let p99 = tally.latency(None, 99.0);
-        let second = Second {
-            second: self.started_at.elapsed().as_secs(),
-            done: tally.done_total(),
-            failed: tally.failed_total(),
-            retries: tally.retries,
-            backlog,
-            connections,
-            p99_micros: p99.map(|p99| p99.as_micros() as u64),
-        };
+        let second = self.timeline.push(&tally, sample);
         self.done += second.done + second.failed;
         if let Some(metrics) = &self.metrics {
             metrics.publish(&tally, &second, busy_share);
         }
-        self.show(&second, p99);
+        self.show(&second);
         if matches!(self.plan.work, Work::Run(..)) && tally.are_misses() && !self.has_told_misses {
             self.has_told_misses = true;
             self.say(MISSES);
         }
-        self.timeline.push(second);
-        Ok(())
     }
 
-    fn show(&self, second: &Second, p99: Option<Duration>) {
+    fn show(&self, second: &Second) {
         if self.plan.common.quiet {
             return;
         }
-        let Second { second, done, failed, retries, backlog, connections, .. } = second;
-        let p99 = p99.map_or("-".to_owned(), |p99| format!("{p99:.2?}"));
+        let Second { second, done, failed, retries, backlog, connections, p99_micros, .. } = second;
+        let p99 = p99_micros.map_or("-".to_owned(), |p99| format!("{:.2?}", Duration::from_micros(p99)));
         let line = format!(
             "{done}/s  p99 {p99}  failed {failed}  retries {retries}  backlog {backlog}  connections {connections}"
         );
@@ -252,6 +248,10 @@ impl<'a> Watch<'a> {
         };
         Ok(Result { measured, took, server_cpu, own_cost, timeline: self.timeline })
     }
+}
+
+fn timeline_from_now(plan: &Plan) -> Timeline {
+    Timeline::new(UNIX_EPOCH.elapsed().unwrap_or_default(), Duration::from_nanos(plan.window().0))
 }
 
 fn bar_of(plan: &Plan) -> ProgressBar {

@@ -8,7 +8,7 @@ use rondo_client::{Options, Refusal, blocking};
 use rondo_fake_server::{Behaviour, FakeServer};
 use rondo_test_common::skip;
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 fn command(arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rondo-loadgen"));
@@ -93,7 +93,11 @@ fn runs_that_share_keys_do_not_take_each_other_for_damage() {
 
 #[test]
 fn an_interrupted_run_tells_what_it_has_measured() {
-    for (signal, verb) in [(Signal::INT, "run --duration 10m"), (Signal::TERM, "load --keys 100000000")] {
+    for (signal, verb) in [
+        (Signal::INT, "run --duration 10m"),
+        (Signal::INT, "run --duration 10m --client"),
+        (Signal::TERM, "load --keys 100000000"),
+    ] {
         let server = FakeServer::start();
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("result.json");
@@ -190,6 +194,65 @@ fn a_node_that_dies_fails_no_request() {
     });
 }
 
+#[test]
+fn the_client_library_loads_runs_and_verifies() {
+    let servers = FakeServer::start_cluster(3, 2);
+    for (keyspace, workload) in [("siblings", "ycsb-f"), ("registers", "ycsb-a")] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let record = folder.path().join("record");
+        let common = format!("--client --timeout 60s --keyspace {keyspace} --keys 200 --record {}", record.display());
+        assert_eq!(json(&servers[0], &format!("load {common} --threads 2"), 0)["put"]["done"], 200);
+        let run = format!("run {common} --workload {workload} --rate 400 --duration 500ms --warmup 0s --slo errors=0%");
+        let result = json(&servers[0], &run, 0);
+        assert_eq!((&result["done"], &result["not_found"]), (&Value::from(200), &Value::from(0)), "{result}");
+        assert!(result["through_client"] == true && result["timeline"][0]["connections"] != 0, "{result}");
+        check(&servers[0], &format!("verify {common}"), 0);
+        let client = blocking::Client::connect(&[servers[0].address()]).expect("a server answers");
+        let options = Options::new().keyspace(keyspace);
+        let found = client.get("key-000000000007", &options).expect("an answer");
+        client.delete("key-000000000007", &options.context(found.context)).expect("deleted");
+        assert!(check(&servers[0], &format!("verify {common}"), 1).contains("key-000000000007 missing"));
+    }
+}
+
+#[test]
+fn puts_that_fail_for_a_program_fail_with_the_client_and_are_named_as_repeated_without_it() {
+    let servers = FakeServer::start_cluster(3, 1);
+    servers[2].behave(Behaviour::Unsure);
+    let load = "load --keys 300 --value-size 32 --timeout 60s";
+    let seen = json(&servers[0], &format!("{load} --client"), 1);
+    assert_eq!((&seen["failures"][0]["failure"], &seen["repeated"]), (&json!("unknown"), &json!([])), "{seen}");
+    assert!(seen["worst_second"]["put"]["failed"].as_u64() > Some(0), "{seen}");
+    let hidden = json(&servers[0], load, 0);
+    assert_eq!(hidden["repeated"], json!([{ "kind": "put", "after": "unknown", "count": hidden["retries"] }]));
+    assert!(check(&servers[0], load, 0).contains(" x put after unknown"));
+    servers[2].behave(Behaviour::Proper);
+    assert!(check(&servers[0], load, 0).contains("repeated: nothing"));
+}
+
+#[test]
+fn the_retries_of_the_client_library_are_counted() {
+    let servers = FakeServer::start_cluster(3, 1);
+    servers[2].behave(Behaviour::Refusing(Refusal::DiskFull));
+    let result = json(&servers[0], "load --client --keys 300 --value-size 32 --timeout 60s", 0);
+    assert!(result["retries"].as_u64() > Some(0) && result["repeated"] == json!([]), "{result}");
+}
+
+#[test]
+fn the_timeline_has_every_operation_and_wall_clock_times() {
+    let server = FakeServer::start();
+    let now = || std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs_f64();
+    let began = now();
+    let output = loadgen(&server, "run --rate 200 --threads 2 --duration 1200ms --warmup 0s --timeout 60s --json -");
+    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let seconds = result["timeline"].as_array().expect("a list");
+    assert_eq!(seconds.iter().filter_map(|second| second["done"].as_u64()).sum::<u64>(), 240, "{result}");
+    let times: Vec<f64> = seconds.iter().filter_map(|second| second["began_at_unix_seconds"].as_f64()).collect();
+    assert!(2 <= times.len() && [&[began - 0.001], &times[..], &[now()]].concat().is_sorted(), "{result}");
+    assert!(seconds.contains(&result["worst_second"]), "{result}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("worst second: from "));
+}
+
 /// A custom workload with a few inserts and updates.
 const NEWS: &str = "keys = 50
 distribution = \"latest\"
@@ -268,7 +331,7 @@ fn results_are_compared_on_a_page_that_needs_nothing_else() {
     let folder = tempfile::tempdir().expect("a folder");
     let [one, other, page] = ["one.json", "other.json", "page.html"].map(|name| folder.path().join(name));
     for result in [&one, &other] {
-        let run = "run --keys 100 --value-size 32 --rate 2000 --duration 1s --warmup 0s --slo p99=1s";
+        let run = "run --keys 100 --value-size 32 --rate 2000 --duration 1s --slo p99=1s";
         check(&servers[0], &format!("{run} --json {}", result.display()), 0);
     }
     let report = |results: &[&std::path::PathBuf]| {
@@ -284,6 +347,9 @@ fn results_are_compared_on_a_page_that_needs_nothing_else() {
     };
     let (document, log) = (String::from_utf8_lossy(&drawn.stdout), String::from_utf8_lossy(&drawn.stderr));
     assert!(document.matches("<path").count() >= 4, "a line for each run in each chart: {log}");
+    for chart in ["Does it stay that way?", "How slow is the slowest?", "When did operations fail?"] {
+        assert!(document.contains(&format!("aria-label=\"{chart}\"")), "{chart} is not drawn: {log}");
+    }
     assert!(document.contains("one") && document.contains("other") && !log.contains("CONSOLE"), "{log}");
 }
 

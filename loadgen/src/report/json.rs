@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{PERCENTILES, cpu_per_operation, title};
 use crate::measure::Measured;
 use crate::tally::{Kind, Tally};
+use crate::timeline::KindSummary;
 
 /// Converts a result to JSON. Latencies and CPU times are in microseconds.
 pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
@@ -31,6 +32,15 @@ pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
         .failures()
         .map(|(kind, failure, count)| json!({ "kind": kind.name(), "failure": failure, "count": count }))
         .collect();
+    let repeated: Vec<Value> = tally
+        .repeated()
+        .map(|(kind, after, count)| json!({ "kind": kind.name(), "after": after, "count": count }))
+        .collect();
+    let timeline = &result.timeline;
+    let mut low_steal = json!({ "seconds": timeline.low_steal_seconds() });
+    for kind in Kind::ALL {
+        low_steal[kind.name()] = json!(KindSummary::of(&timeline.low_steal, kind));
+    }
     let cpu = cpu_per_operation(result);
     json!({
         "what": title(plan, result),
@@ -44,7 +54,10 @@ pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
         "modify": kinds["modify"],
         "failures": failures,
         "not_found": tally.not_found,
+        "through_client": plan.common.client,
         "retries": tally.retries,
+        "repeated": repeated,
+        "rerouted": tally.rerouted,
         "late_answers": tally.late_answers,
         "connections_lost": tally.connections_lost,
         "behind": tally.behind,
@@ -64,7 +77,10 @@ pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
         "wrong_keys": tally.wrong_keys.len(),
         "wrong_keys_by_kind": wrong_keys_by_kind(tally),
         "objectives": verdicts,
-        "timeline": result.timeline,
+        "steal_percent": timeline.steal_percent(),
+        "low_steal": low_steal,
+        "worst_second": timeline.worst(),
+        "timeline": timeline.seconds,
     })
 }
 

@@ -110,13 +110,16 @@ impl Worker {
                 append_line(false, operation.stamp, &mut self.record_lines);
             }
         }
+        if self.plan.common.client {
+            return self.end_failed(operation, error.kind());
+        }
         let is_repeatable = !is_writing || !self.plan.common.no_retry_unknown;
         let random = self.source.random().random();
         let after = POLICY.retry_after(error, is_repeatable, operation.attempt, random);
         match after.map(|after| now + after.as_nanos() as u64) {
             Some(at) if at < operation.retry_until && !self.plan.is_interrupted() => {
                 operation.attempt += 1;
-                self.tally_of(&operation).retries += 1;
+                self.tally_of(&operation).record_repeated(operation.kind, error.kind());
                 self.retry(operation, at);
             }
             Some(_) | None => self.end_failed(operation, error.kind()),

@@ -11,9 +11,10 @@
 //!          waiting ──too long──► counted as failed
 //! ```
 //!
-//! This module does no I/O. The `threads` module reads and writes the sockets, and passes in the received bytes and the
-//! current time.
+//! This module does no I/O. The `sockets` module reads and writes the sockets, and passes in the received bytes and the
+//! current time. With `--client`, the `library` module makes the calls and passes in their results.
 
+mod calls;
 mod ending;
 mod sending;
 mod source;
@@ -37,6 +38,7 @@ use crate::plan::{Plan, Work};
 use crate::routes::Routes;
 use crate::tally::{Kind, Tally};
 use crate::value::Stamp;
+pub(crate) use calls::Call;
 use ending::connection_lost;
 use source::OperationSource;
 
@@ -84,17 +86,6 @@ impl Lane {
     }
 }
 
-/// A worker thread's results since its previous progress report.
-#[derive(Debug)]
-pub(crate) struct Recent {
-    pub(crate) tally: Tally,
-    pub(crate) connections: usize,
-    pub(crate) backlog: u64,
-    pub(crate) record_lines: Vec<u8>,
-    /// The fraction of the time since the previous report in which the thread was busy.
-    pub(crate) busy_share: f64,
-}
-
 #[derive(Debug)]
 pub(crate) struct Worker {
     plan: Arc<Plan>,
@@ -109,6 +100,10 @@ pub(crate) struct Worker {
     pub(crate) lanes: Vec<Lane>,
     /// The indices of the connections with new output that the thread has not written to the socket yet.
     pub(crate) to_send: Vec<usize>,
+    /// The calls of the client library that the thread has not made yet.
+    pub(crate) calls: Vec<Call>,
+    /// The operations whose calls have not returned, by sequence number.
+    called: AHashMap<u64, Operation>,
     /// A round-robin counter that spreads requests over the connections to a shard. Used only at a fixed rate (open
     /// loop).
     next_lane: usize,
@@ -176,6 +171,8 @@ impl Worker {
             lanes_per_target,
             lanes: Vec::new(),
             to_send: Vec::new(),
+            calls: Vec::new(),
+            called: AHashMap::new(),
             next_lane: 0,
             filled_lanes: Vec::new(),
             source: OperationSource::new(plan.clone(), thread, changer.is_some()),
@@ -203,10 +200,14 @@ impl Worker {
         worker
     }
 
-    /// Records the start time of the run on two clocks. `clock` is on the clock used for request deadlines, and
-    /// `wall_clock` is in nanoseconds since 1970.
-    pub(crate) fn start(&mut self, clock: Instant, wall_clock: u64) {
-        (self.clock_at_start, self.wall_clock_at_start) = (clock, wall_clock);
+    /// Records the start of the run on the clock that is used for request deadlines.
+    pub(crate) fn set_clock_at_start(&mut self, clock: Instant) {
+        self.clock_at_start = clock;
+    }
+
+    /// Records the start of the run in nanoseconds since 1970.
+    pub(crate) fn set_wall_clock_at_start(&mut self, wall_clock: u64) {
+        self.wall_clock_at_start = wall_clock;
     }
 
     /// Allocates connection state for the node shards that were newly added to `targets`.
@@ -244,7 +245,7 @@ impl Worker {
         }
     }
 
-    /// Returns this thread's final statistics for the measurement period. Call it after the last call of `recent`.
+    /// Returns this thread's final statistics for the measurement period. Call it after the last call of `take_recent`.
     pub(crate) fn sum_up(&mut self, now: u64) -> Tally {
         let open = self.lanes.iter().filter_map(|lane| lane.dialogue.as_ref());
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
@@ -257,9 +258,9 @@ impl Worker {
         self.pacing.is_some()
     }
 
-    /// True as soon as one connection is open.
+    /// True as soon as one connection is open. The client library opens its connections on demand.
     pub(crate) fn is_connected(&self) -> bool {
-        self.lanes.iter().any(|lane| lane.dialogue.is_some())
+        self.plan.common.client || self.lanes.iter().any(|lane| lane.dialogue.is_some())
     }
 
     /// The number of requests whose scheduled time has passed but that are still unsent. Only requests scheduled before
@@ -283,17 +284,11 @@ impl Worker {
     }
 
     /// Returns this thread's results since the previous call, and resets them.
-    pub(crate) fn recent(&mut self, now: u64, busy_share: f64) -> Recent {
+    pub(crate) fn take_recent(&mut self) -> Tally {
         let mut tally = core::mem::replace(&mut self.recent, Tally::new());
         self.measured.add(&tally);
         tally.add(&core::mem::replace(&mut self.recent_beside, Tally::new()));
-        Recent {
-            tally,
-            connections: self.lanes.iter().filter(|lane| lane.dialogue.is_some()).count(),
-            backlog: self.backlog(now),
-            record_lines: core::mem::take(&mut self.record_lines),
-            busy_share,
-        }
+        tally
     }
 
     /// Does the timed work of one event loop iteration: handles attempts that have timed out, and sends the retries and
@@ -410,17 +405,25 @@ impl Worker {
         for lane in 0..self.lanes.len() {
             let Some(dialogue) = &mut self.lanes[lane].dialogue else { continue };
             for operation in dialogue.give_up_where(|operation| operation.overdue_at <= now || is_over) {
-                let waited = Duration::from_nanos(now.saturating_sub(operation.intended));
-                self.failed(operation, &Error::NoAnswer { address: "".into(), waited }, now);
+                self.time_out(operation, now);
             }
         }
+        if is_over {
+            self.abandon_calls(now);
+        }
+    }
+
+    fn time_out(&mut self, operation: Operation, now: u64) {
+        let waited = Duration::from_nanos(now.saturating_sub(operation.intended));
+        self.failed(operation, &Error::NoAnswer { address: "".into(), waited }, now);
     }
 
     /// Refreshes the estimates of the servers' clocks.
     pub(crate) fn read_clocks(&mut self, now: u64) {
         let clock = self.clock_at_start + Duration::from_nanos(now);
         for (number, Lane { dialogue, out }) in self.lanes.iter_mut().enumerate() {
-            dialogue.iter_mut().for_each(|dialogue| dialogue.read_clock(clock, out));
+            let Some(dialogue) = dialogue else { continue };
+            dialogue.read_clock(clock, out);
             self.to_send.push(number);
         }
     }

@@ -18,6 +18,9 @@ impl Worker {
     /// Queues an operation's request on the best connection that has capacity. If none has, tries again after a short
     /// delay, or fails the operation if its retry deadline has passed.
     pub(super) fn send(&mut self, mut operation: Operation, preferred: Option<usize>, now: u64) {
+        if self.plan.common.client {
+            return self.call(operation, now);
+        }
         let timeout_at = now + self.plan.nanos.timeout;
         // With `callers_leave`, the timeout starts at the scheduled send time. A request that is sent late therefore
         // gets an earlier deadline.
@@ -67,7 +70,7 @@ impl Worker {
         // request, to spread the load.
         let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
-        for group in groups.iter().cycle().skip(skipped).take(groups.len()) {
+        for (choice, group) in groups.iter().cycle().skip(skipped).take(groups.len()).enumerate() {
             let first = group * self.lanes_per_target;
             let members = first..first + self.lanes_per_target;
             let mut lane = if is_open_loop {
@@ -84,6 +87,9 @@ impl Worker {
                 {
                     if had_nothing_to_send {
                         self.to_send.push(lane);
+                    }
+                    if choice != 0 {
+                        self.tally_of(&operation).rerouted += 1;
                     }
                     return true;
                 }
