@@ -26,6 +26,28 @@ fn a_generated_client_reads_writes_and_learns_what_is_wrong() {
     run(python, &[&cluster.nodes()[1].http.to_string()]);
 }
 
+#[test]
+#[ignore = "second tier: needs protoc, protoc-gen-go, javac and libprotobuf-java"]
+fn the_specification_generates_go_and_java_without_further_options() {
+    const JAVA_LIBRARY: &str = "/usr/share/java/protobuf.jar";
+    let is_installed = |program: &str| Command::new(program).arg("--version").output().is_ok();
+    if !["protoc", "protoc-gen-go"].into_iter().all(is_installed) {
+        return support::skip("code for Go and Java: protoc or protoc-gen-go is missing");
+    }
+    let made = tempfile::tempdir().expect("a directory");
+    let succeed = |program: &str, arguments: &[&str]| {
+        let output = Command::new(program).args(arguments).current_dir(&made).output().expect("it is installed");
+        assert!(output.status.success(), "{output:?}");
+    };
+    succeed("protoc", &["-I", PROTO.trim_end_matches("rondo.proto"), "--go_out=.", "--java_out=.", "rondo.proto"]);
+    let go = std::fs::read_to_string(made.path().join("rondo/v1/rondo.pb.go")).expect("the manual names this place");
+    assert!(go.contains("\npackage rondov1\n"));
+    if !is_installed("javac") || !std::path::Path::new(JAVA_LIBRARY).exists() {
+        return support::skip("compiling the Java code: javac or libprotobuf-java is missing");
+    }
+    succeed("javac", &["-cp", JAVA_LIBRARY, "rondo/v1/Rondo.java"]);
+}
+
 /// The services support reflection, so a tool can call them without the `.proto`.
 #[test]
 #[ignore = "second tier: needs grpcurl"]
