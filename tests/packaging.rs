@@ -77,6 +77,20 @@ fn the_unit_makes_sense_to_systemd_and_is_hardened() {
 }
 
 #[test]
+fn the_debian_package_depends_on_the_programs_that_its_unit_calls() {
+    let (unit, control) = (read("packaging/rondo.service"), read("packaging/debian/control"));
+    let depends = control.lines().find_map(|line| line.strip_prefix("Depends: ")).expect("it has dependencies");
+    let commands = unit.lines().filter(|line| line.starts_with("Exec")).filter_map(|line| line.split_once('='));
+    for program in commands.filter_map(|(_, command)| command.split(' ').next()).filter(|it| *it != "/usr/bin/rondo") {
+        let (_, package) = [("/bin/kill", "procps")]
+            .into_iter()
+            .find(|(known, _)| *known == program)
+            .unwrap_or_else(|| panic!("name the package of {program} here"));
+        assert!(depends.split(", ").any(|dependency| dependency == package), "{program} needs {package}");
+    }
+}
+
+#[test]
 fn the_node_understands_the_flags_that_the_manifests_give_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let kubernetes = read("packaging/kubernetes.yaml").replace("$(POD)", "rondo-1").replace("$(NAMESPACE)", "shop");
