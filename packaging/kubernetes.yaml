@@ -63,7 +63,8 @@ metadata:
   name: rondo
 spec:
   serviceName: rondo
-  # Those beyond the ones that --join names are let in by them, and get keys by `rondo cluster add`.
+  # Those beyond the ones that --join names are let in by them, and get keys by `rondo cluster add`. Keep the current number here, and lower
+  # it only as docs/install.md, "Change the number of nodes", says. kubernetes-guard.yaml enforces that.
   replicas: 3
   # No node waits for another one to start, and one that has lost its disk needs the others.
   podManagementPolicy: Parallel

@@ -47,6 +47,25 @@ fn settled(cluster: &TestCluster) -> Vec<String> {
     members.into_iter().filter(|(_, kept)| 0 < *kept).map(|(name, _)| name).collect()
 }
 
+/// A StatefulSet that shrinks and grows again starts a node under the name and the addresses of one that has left.
+#[test]
+#[ignore = "second tier: slow"]
+fn a_node_that_has_left_joins_again_only_with_an_empty_directory() {
+    let mut cluster = TestCluster::three_of_five();
+    let add = |cluster: &mut TestCluster| {
+        cluster.node(3).restart();
+        order(cluster, &["add", "--yes"]);
+        assert_eq!(settled(cluster), ["n0", "n1", "n2", "n3"]);
+    };
+    add(&mut cluster);
+    order(&cluster, &["leave", "n3", "--yes"]);
+    assert!(cluster.node(3).wait().success());
+    cluster.node(3).launch();
+    assert_eq!(cluster.node(3).wait().code(), Some(78));
+    cluster.node(3).lose_disk();
+    add(&mut cluster);
+}
+
 #[test]
 #[ignore = "second tier: slow"]
 fn three_nodes_become_five_lose_one_for_good_and_go_back_to_three_under_load() {

@@ -56,6 +56,7 @@ fn the_workflows_please_their_linter() {
 #[ignore = "second tier: needs a linter"]
 fn the_manifests_fit_the_schemas_of_kubernetes() {
     check("kubernetes-validate", &["--strict"], "packaging/kubernetes.yaml", ("replicas:", "replica:"));
+    check("kubernetes-validate", &["--strict"], "packaging/kubernetes-guard.yaml", ("validations:", "validation:"));
 }
 
 #[test]
