@@ -10,6 +10,7 @@ mod big;
 pub mod exercise;
 mod generator;
 mod growth;
+mod harness;
 mod healing;
 mod kills;
 mod memory;
@@ -69,6 +70,8 @@ pub struct BenchOptions {
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     #[command(flatten)]
+    harness: harness::HarnessOptions,
+    #[command(flatten)]
     big: big::BigOptions,
 }
 
@@ -119,7 +122,7 @@ impl BenchOptions {
 
 /// Builds the optimised binaries, runs every case, prints the report.
 pub fn run(options: &BenchOptions) -> Result<(), String> {
-    let has_programs = matches!(options.only, Some(Part::Big)) && options.big.names_programs();
+    let has_programs = matches!(options.only, Some(Part::Big)) && options.harness.rondo.is_some();
     if !options.as_built && !has_programs {
         build()?;
     }

@@ -1,5 +1,7 @@
 //! Starts the servers of a benchmark, waits until they are ready, and stops them on drop.
 
+mod memory_group;
+
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
@@ -15,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::ports::free_address;
+pub use memory_group::MemoryGroup;
 
 /// How long a server may take to answer for the first time.
 const READY_WITHIN: Duration = Duration::from_secs(60);

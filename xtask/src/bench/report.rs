@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::big::table::{Row, markdown};
+use super::harness::table::{Row, markdown};
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Figure {

@@ -8,11 +8,11 @@ use std::time::Instant;
 use rustix::fs::OFlags;
 use tempfile::NamedTempFile;
 
-use super::load_generator::LoadGenerator;
-use super::process::{Usage, settle};
 use super::server::series;
-use super::table::{Goal, Row, grouped};
 use super::{Setup, check_interrupt};
+use crate::bench::harness::load_generator::LoadGenerator;
+use crate::bench::harness::process::{QUIET_FOR, Usage, settle};
+use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
 use crate::bench::{VALUE_BYTES, say};
 use crate::servers::{Cluster, Server, wait_within};
@@ -32,13 +32,13 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let settings = NamedTempFile::new().and_then(|file| fs::write(&file, SETTINGS).map(|()| file));
     let settings = settings.map_err(|error| format!("cannot write the settings: {error}"))?;
     let flags = [&format!("--config={}", settings.path().display()), "--redis-listen="];
-    let mut cluster = Cluster::start(&setup.rondo, 3, &flags)?;
+    let mut cluster = Cluster::start(&setup.harness.rondo, 3, &flags)?;
     measure_cluster(setup, &mut cluster, report).map_err(|error| cluster.with_logs(error))
 }
 
 fn measure_cluster(setup: &Setup<'_>, cluster: &mut Cluster, report: &mut Report) -> Result<(), String> {
     let (keys, target) = (setup.options.cluster_keys, ["--addr".to_owned(), cluster.addresses()]);
-    let write = |keys| LoadGenerator::new(setup, target.clone(), keys, VALUE_BYTES).load();
+    let write = |keys| LoadGenerator::new(&setup.harness, target.clone(), keys, VALUE_BYTES).load();
     say(&format!("three nodes: loading {keys} keys"));
     write(keys)?;
     calm_down(setup, cluster)?;
@@ -83,7 +83,7 @@ fn pids(cluster: &Cluster) -> Vec<u32> {
 /// Waits until the nodes are in sync and their merges have settled.
 fn calm_down(setup: &Setup<'_>, cluster: &mut Cluster) -> Result<(), String> {
     seconds_until_in_sync(setup, cluster, |_| Ok(()))?;
-    settle(&pids(cluster), setup.wait_limit).map(drop)
+    settle(&pids(cluster), QUIET_FOR, setup.harness.wait_limit).map(drop)
 }
 
 /// The time from the beginning of `disturb` until all nodes are in sync.
@@ -96,7 +96,7 @@ fn seconds_until_in_sync(
     disturb(cluster)?;
     let pids = pids(cluster);
     let is_alive = || check_interrupt().and_then(|()| Usage::of(&pids)).map(drop);
-    wait_within("the repair", setup.wait_limit, || is_alive().is_err() || cluster.is_in_sync())?;
+    wait_within("the repair", setup.harness.wait_limit, || is_alive().is_err() || cluster.is_in_sync())?;
     is_alive().map(|()| began.elapsed().as_secs_f64())
 }
 

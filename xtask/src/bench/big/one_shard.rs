@@ -6,11 +6,11 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::load_generator::LoadGenerator;
-use super::process::{Usage, device_reads, settle};
 use super::server::LimitedServer;
-use super::table::{Goal, Row, grouped};
 use super::{KEY_BYTES, OBJECT_OVERHEAD_BYTES, Rows, Setup};
+use crate::bench::harness::load_generator::LoadGenerator;
+use crate::bench::harness::process::{QUIET_FOR, Usage, device_reads, settle};
+use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
 use crate::bench::{VALUE_BYTES, number, say};
 use crate::proc::output;
@@ -64,15 +64,15 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     }
 
     let settings = if options.wants(Rows::Job) { "" } else { "shards = 1\n" };
-    let mut server = LimitedServer::rondo(&setup.rondo, options.memory_mib, settings)?;
+    let mut server = LimitedServer::rondo(&setup.harness.rondo, setup.harness.memory_mib, settings)?;
     report.note(&format!(
         "{} keys of 1 KB, uniformly chosen; each server is limited to {} MiB. rondo has {} shard(s) and default settings, and syncs \
          each put before it answers. Device reads are those of the whole disk.",
-        grouped(options.keys as i64),
-        options.memory_mib,
+        grouped(setup.keys as i64),
+        setup.harness.memory_mib,
         server.series("rondo_cache_bytes").len(),
     ));
-    if options.keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) < 8 * (options.memory_mib << 20) {
+    if setup.keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) < 8 * (setup.harness.memory_mib << 20) {
         report.note("**The data is less than eight times the memory**, so many gets are not cold.");
     }
     let mix_rate = options.mix_rate.or(theirs.mix.map(|mix| mix.rate));
@@ -91,9 +91,9 @@ fn measure_kvrocks(setup: &Setup<'_>, figures: &mut Figures, report: &mut Report
     }
     let version = output(Command::new(&program).arg("--version"))
         .map_err(|error| format!("{error}. conda-forge has the package kvrocks; --kvrocks names the program"))?;
-    let (version, cache) = (String::from_utf8_lossy(&version), options.memory_mib / 4);
+    let (version, cache) = (String::from_utf8_lossy(&version), setup.harness.memory_mib / 4);
     report.note(&format!("{}: block cache of {cache} MiB, no compression, puts are not synced.", version.trim()));
-    let server = LimitedServer::kvrocks(&program, options.memory_mib)?;
+    let server = LimitedServer::kvrocks(&program, setup.harness.memory_mib)?;
     let measured = measure_server(setup, ("Kvrocks", &server), figures, |highest| options.mix_rate.unwrap_or(highest));
     measured.map_err(|error| server.explain(&error))
 }
@@ -107,8 +107,8 @@ fn measure_server(
     mix_rate: impl Fn(u64) -> u64,
 ) -> Result<(), String> {
     let options = setup.options;
-    let generator = server.load_generator(setup, options.keys, VALUE_BYTES);
-    say(&format!("{name}: loading {} keys", options.keys));
+    let generator = server.load_generator(setup, setup.keys, VALUE_BYTES);
+    say(&format!("{name}: loading {} keys", setup.keys));
     if options.rows == [Rows::Job] {
         return generator.load().map(drop);
     }
@@ -130,11 +130,11 @@ fn measure_server(
 }
 
 fn load(setup: &Setup<'_>, server: &LimitedServer, generator: &LoadGenerator) -> Result<Load, String> {
-    let (keys, began) = (setup.options.keys as f64, Instant::now());
+    let (keys, began) = (setup.keys as f64, Instant::now());
     generator.load()?;
     let rate = keys / began.elapsed().as_secs_f64();
     say(&format!("the time until merges have settled, after a load at {rate:.0} keys a second"));
-    let settled_rate = keys / (settle(&server.pids(), setup.wait_limit)? - began).as_secs_f64();
+    let settled_rate = keys / (settle(&server.pids(), QUIET_FOR, setup.harness.wait_limit)? - began).as_secs_f64();
     let bytes = keys * (KEY_BYTES + VALUE_BYTES) as f64;
     let written = Usage::of(&server.pids())?.written_bytes / bytes;
     let by_store = server.series("rondo_store_written_bytes_total").into_iter().reduce(|sum, bytes| sum + bytes);
@@ -195,7 +195,7 @@ fn add_rows(setup: &Setup<'_>, ours: &Figures, theirs: &Figures, report: &mut Re
 /// Kills the node in the middle of a mix, starts it again, and verifies every key.
 fn crash(setup: &Setup<'_>, server: &mut LimitedServer, report: &mut Report) -> Result<(), String> {
     say("rondo: kill -9 during the mix");
-    let generator = server.load_generator(setup, setup.options.keys, VALUE_BYTES);
+    let generator = server.load_generator(setup, setup.keys, VALUE_BYTES);
     let record = server.directory.path().join("acknowledged");
     let peak = crate::proc::number(server.pids()[0], "status", "VmHWM:")? as f64 / 1024.0;
     let bound = server.series("rondo_memory_bound_bytes").iter().sum::<f64>() / f64::from(1 << 20);
@@ -212,7 +212,7 @@ fn crash(setup: &Setup<'_>, server: &mut LimitedServer, report: &mut Report) -> 
 
     say("rondo: verifying every key");
     let (all, rewritten) = (generator.verify(None)?, generator.verify(Some(&record))?);
-    let (read, keys) = (number(&all, "done"), setup.options.keys as f64);
+    let (read, keys) = (number(&all, "done"), setup.keys as f64);
     let wrong = [&all, &rewritten].map(|result| number(result, "wrong_keys") + number(result, "failed")).iter().sum();
     report.add_row(Row::new("keys verified afterwards", read, "").with_goal(Goal::AtLeast(keys)));
     let what =

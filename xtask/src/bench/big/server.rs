@@ -9,12 +9,11 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::load_generator::LoadGenerator;
-use super::memory_group::MemoryGroup;
-use super::process::Usage;
 use super::{Setup, check_interrupt};
+use crate::bench::harness::load_generator::LoadGenerator;
+use crate::bench::harness::process::Usage;
 use crate::ports::free_address;
-use crate::servers::{Server, http_get, spawn, wait_within};
+use crate::servers::{MemoryGroup, Server, http_get, spawn, wait_within};
 
 const READY_WITHIN: Duration = Duration::from_secs(600);
 /// The last lines of the log that an error quotes.
@@ -82,7 +81,7 @@ impl LimitedServer {
             Some(_) => ["--addr".to_owned(), self.process.address.to_string()],
             None => ["--target".to_owned(), format!("redis://{}", self.process.address)],
         };
-        LoadGenerator::new(setup, target, keys, value_bytes)
+        LoadGenerator::new(&setup.harness, target, keys, value_bytes)
     }
 
     /// The values of one of rondo's metrics. Empty for Kvrocks.

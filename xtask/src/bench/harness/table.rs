@@ -13,7 +13,7 @@ pub struct Row {
 
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Goal {
+pub enum Goal {
     AtMost(f64),
     AtLeast(f64),
     KvrocksTimesAtMost(f64),
@@ -21,15 +21,15 @@ pub(super) enum Goal {
 }
 
 impl Row {
-    pub(super) fn new(what: impl Into<String>, rondo: f64, unit: &'static str) -> Row {
+    pub fn new(what: impl Into<String>, rondo: f64, unit: &'static str) -> Row {
         Row { what: what.into(), unit, rondo, kvrocks: None, goal: None }
     }
 
-    pub(super) fn beside(self, kvrocks: Option<f64>) -> Row {
+    pub fn beside(self, kvrocks: Option<f64>) -> Row {
         Row { kvrocks, ..self }
     }
 
-    pub(super) fn with_goal(self, goal: Goal) -> Row {
+    pub fn with_goal(self, goal: Goal) -> Row {
         Row { goal: Some(goal), ..self }
     }
 
@@ -74,7 +74,7 @@ pub fn markdown(rows: &[Row]) -> String {
 }
 
 /// Formats a number with thousands separators.
-pub(super) fn grouped(number: i64) -> String {
+pub fn grouped(number: i64) -> String {
     match number / 1000 {
         0 => number.to_string(),
         thousands => format!("{},{:03}", grouped(thousands), (number % 1000).abs()),

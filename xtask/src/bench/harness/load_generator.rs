@@ -5,10 +5,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::{Setup, check_interrupt};
+use super::{Harness, check_interrupt};
 use crate::bench::number;
 
-pub(super) struct LoadGenerator {
+pub struct LoadGenerator {
     program: PathBuf,
     /// The flag that names the target, and its value.
     target: [String; 2],
@@ -17,12 +17,12 @@ pub(super) struct LoadGenerator {
 }
 
 impl LoadGenerator {
-    pub(super) fn new(setup: &Setup<'_>, target: [String; 2], keys: u64, value_bytes: usize) -> LoadGenerator {
-        LoadGenerator { program: setup.loadgen.clone(), target, keys, value_bytes }
+    pub fn new(harness: &Harness, target: [String; 2], keys: u64, value_bytes: usize) -> LoadGenerator {
+        LoadGenerator { program: harness.loadgen.clone(), target, keys, value_bytes }
     }
 
     /// Writes each key once, to all its replicas, so that the slowest one leaves no work to repair.
-    pub(super) fn load(&self) -> Result<Value, String> {
+    pub fn load(&self) -> Result<Value, String> {
         let mut command = self.writing("load");
         if self.target[0] == "--addr" {
             command.arg("--w=all");
@@ -31,30 +31,24 @@ impl LoadGenerator {
     }
 
     /// Sends one request at a time on each connection, as fast as the answers come. All must succeed.
-    pub(super) fn closed_loop(&self, reads: f64, connections: usize, seconds: u64) -> Result<Value, String> {
+    pub fn closed_loop(&self, reads: f64, connections: usize, seconds: u64) -> Result<Value, String> {
         without_failures(result_of(self.timed(reads, connections, seconds).arg("--depth=1"))?)
     }
 
     /// Sends `rate` requests a second. Some may fail.
-    pub(super) fn open_loop(&self, reads: f64, connections: usize, seconds: u64, rate: u64) -> Result<Value, String> {
+    pub fn open_loop(&self, reads: f64, connections: usize, seconds: u64, rate: u64) -> Result<Value, String> {
         result_of(self.timed(reads, connections, seconds).arg(format!("--rate={rate}")))
     }
 
     /// Runs a closed loop that survives a restart of the server, and records its writes in `record`.
-    pub(super) fn recorded(
-        &self,
-        reads: f64,
-        connections: usize,
-        seconds: u64,
-        record: &Path,
-    ) -> Result<Value, String> {
+    pub fn recorded(&self, reads: f64, connections: usize, seconds: u64, record: &Path) -> Result<Value, String> {
         result_of(
             self.timed(reads, connections, seconds).args(["--depth=1", "--retry-for=120s", "--record"]).arg(record),
         )
     }
 
     /// Checks that all keys hold an intact value, or that the keys of `record` hold their last acknowledged write.
-    pub(super) fn verify(&self, record: Option<&Path>) -> Result<Value, String> {
+    pub fn verify(&self, record: Option<&Path>) -> Result<Value, String> {
         let mut command = self.command("verify");
         command.args(["--connections=8", "--depth=16", "--retry-for=120s"]);
         result_of(command.args(record.into_iter().flat_map(|record| [Path::new("--record"), record])))

@@ -8,12 +8,12 @@ const LEGACY_ROOT: &str = "/sys/fs/cgroup/memory";
 const UNIFIED_ROOT: &str = "/sys/fs/cgroup";
 
 /// A memory cgroup. It is removed on drop, so its processes must have exited by then.
-pub(super) struct MemoryGroup {
+pub struct MemoryGroup {
     path: PathBuf,
 }
 
 impl MemoryGroup {
-    pub(super) fn create(mib: u64) -> Result<MemoryGroup, String> {
+    pub fn create(mib: u64) -> Result<MemoryGroup, String> {
         let (root, limit, no_swap) = match Path::new(LEGACY_ROOT).is_dir() {
             true => (LEGACY_ROOT, "memory.limit_in_bytes", "memory.swappiness"),
             false => (UNIFIED_ROOT, "memory.max", "memory.swap.max"),
@@ -29,7 +29,7 @@ impl MemoryGroup {
     }
 
     /// A command that joins the cgroup before it executes `program`.
-    pub(super) fn command(&self, program: &Path) -> Command {
+    pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(self.path.join("cgroup.procs")).arg(program);
         command

@@ -10,8 +10,9 @@ use rustix::fs::{major, minor};
 use super::check_interrupt;
 use crate::proc::number;
 
-/// Servers count as settled after being idle for this long. rondo publishes its store sizes every ten seconds.
-const QUIET_FOR: Duration = Duration::from_secs(12);
+/// The idle time after which a server has settled and its metrics are current: rondo publishes its store sizes every
+/// ten seconds.
+pub const QUIET_FOR: Duration = Duration::from_secs(12);
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The CPU time that an idle process may use per [`LOOK_INTERVAL`]. The next constant limits its writes.
 const QUIET_CPU_MICROS: f64 = 100_000.0;
@@ -21,16 +22,16 @@ const TICK_MICROS: f64 = 10_000.0;
 
 /// The total resource usage of some processes since their start.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Usage {
+pub struct Usage {
     /// CPU time of all threads, including those that have exited.
-    pub(super) cpu_micros: f64,
-    pub(super) written_bytes: f64,
+    pub cpu_micros: f64,
+    pub written_bytes: f64,
     /// Bytes read from files, with or without the page cache.
-    pub(super) read_bytes: f64,
+    pub read_bytes: f64,
 }
 
 impl Usage {
-    pub(super) fn of(pids: &[u32]) -> Result<Usage, String> {
+    pub fn of(pids: &[u32]) -> Result<Usage, String> {
         let mut sum = Usage::default();
         for &pid in pids {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -49,7 +50,7 @@ impl Usage {
 }
 
 /// The number of reads, by all processes, from the device that holds `directory`. NaN if it is not a block device.
-pub(super) fn device_reads(directory: &Path) -> f64 {
+pub fn device_reads(directory: &Path) -> f64 {
     let reads = || {
         let device = fs::metadata(directory).ok()?.dev();
         let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
@@ -58,11 +59,11 @@ pub(super) fn device_reads(directory: &Path) -> f64 {
     reads().unwrap_or(f64::NAN)
 }
 
-/// Waits until the processes stop using CPU and writing. Returns the time at which they were last busy.
-pub(super) fn settle(pids: &[u32], limit: Duration) -> Result<Instant, String> {
+/// Waits until the processes have stopped using CPU and writing for `quiet_for`. Returns the time at which they were last busy.
+pub fn settle(pids: &[u32], quiet_for: Duration, limit: Duration) -> Result<Instant, String> {
     let began = Instant::now();
     let (mut busy_at, mut before, count) = (began, Usage::of(pids)?, pids.len() as f64);
-    while busy_at.elapsed() < QUIET_FOR {
+    while busy_at.elapsed() < quiet_for {
         check_interrupt()?;
         if limit < busy_at - began {
             return Err(format!("merges have not settled after {} s; see --wait-seconds", limit.as_secs()));
