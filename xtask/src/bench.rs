@@ -9,9 +9,8 @@ mod beside;
 mod big;
 pub mod exercise;
 mod generator;
-mod growth;
 mod harness;
-mod healing;
+mod idle;
 mod kills;
 mod memory;
 mod metrics;
@@ -21,6 +20,7 @@ mod report;
 mod rest;
 mod rondo;
 mod shards;
+mod slo;
 pub mod storage;
 mod tails;
 mod transfer;
@@ -56,7 +56,8 @@ pub struct BenchOptions {
     /// Run each case for a tenth of the time: enough for a smoke test, too short to quote.
     #[arg(long)]
     quick: bool,
-    /// Measure `target/dist/rondo` as it is, for example after `cargo xtask dist`, instead of building it.
+    /// Measure `target/dist/rondo` as it is, for example after `cargo xtask dist`, instead of building it. `--only slo`
+    /// measures `target/release/rondo`.
     #[arg(long)]
     as_built: bool,
     /// Write the figures as JSON to this file (`-` for standard output, instead of the table).
@@ -66,20 +67,23 @@ pub struct BenchOptions {
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
     /// The rondo binary of another version: compare each case with it and with Redis, in alternating turns. With
-    /// `--only healing`, the CPU of its idle cluster, measured at the same time, is the budget for this version.
+    /// `--only idle`, the CPU of its idle cluster, measured at the same time, is the budget for this version. With
+    /// `--only slo`, it gets the same load of all keys.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     #[command(flatten)]
     harness: harness::HarnessOptions,
     #[command(flatten)]
     big: big::BigOptions,
+    #[command(flatten)]
+    slo: slo::SloOptions,
 }
 
 /// The parts that can be measured separately.
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Part {
-    /// The effect of repair on request latency, and the CPU of an idle cluster.
-    Healing,
+    /// The CPU of an idle cluster.
+    Idle,
     /// The load generator's peak rate compared with a shard's.
     Generator,
     /// The cost of metrics: a scrape, its effect on requests, and the instrumentation of a request.
@@ -98,15 +102,16 @@ enum Part {
     Shards,
     /// The tail latency of gets during checkpoints and merges. Not part of the default run.
     Tails,
-    /// Client latency while a cluster grows and shrinks, with a chart. Takes several minutes. Not part of the default
-    /// run.
-    Growth,
     /// Ten minutes at full load while nodes are killed, then a check of every acknowledged write. Not part of the
     /// default run.
     Kills,
     /// Data many times larger than memory, compared with Kvrocks. Needs root, 30 GB of disk and an hour or more. Not
     /// part of the default run.
     Big,
+    /// Latency and failures of a cluster beside faults and background work, through the client library, with a chart.
+    /// Needs root, 32 GB of disk and half an hour. Not part of the default run.
+    #[value(aliases = ["healing", "growth"])]
+    Slo,
 }
 
 impl BenchOptions {
@@ -122,9 +127,9 @@ impl BenchOptions {
 
 /// Builds the optimised binaries, runs every case, prints the report.
 pub fn run(options: &BenchOptions) -> Result<(), String> {
-    let has_programs = matches!(options.only, Some(Part::Big)) && options.harness.rondo.is_some();
+    let has_programs = matches!(options.only, Some(Part::Big | Part::Slo)) && options.harness.rondo.is_some();
     if !options.as_built && !has_programs {
-        build()?;
+        if matches!(options.only, Some(Part::Slo)) { build_release() } else { build() }?;
     }
     let mut report = Report::default();
     // The figures of the cases before a failure are printed too.
@@ -137,16 +142,16 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
         Some(Part::Generator) => generator::measure(options, report),
         Some(Part::Metrics) => metrics::measure(options, report),
         Some(Part::Rest) => rest::measure(options, report),
-        Some(Part::Healing) => measure_healing(options, report),
+        Some(Part::Idle) => idle::measure(options, report),
         Some(Part::Registers) => registers::measure(options, report),
         Some(Part::Python) => python::measure(options, report),
         Some(Part::Transfer) => transfer::measure(options, report),
         Some(Part::Watch) => watch::measure(options, report),
         Some(Part::Shards) => shards::measure(options, report),
         Some(Part::Tails) => tails::measure(options, report),
-        Some(Part::Growth) => growth::measure(options, report),
         Some(Part::Kills) => kills::measure(options, report),
         Some(Part::Big) => big::measure(options, report),
+        Some(Part::Slo) => slo::measure(options, report),
         None => {
             if let Some(other) = &options.beside {
                 return beside::measure(other, options, report);
@@ -156,14 +161,15 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
             rondo::measure(options, report)?;
             rest::measure(options, report)?;
             memory::measure(report)?;
-            measure_healing(options, report)
+            idle::measure(options, report)
         }
     }
 }
 
-fn measure_healing(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    healing::measure_idle(options, report)?;
-    healing::measure_load_beside_it(options, report)
+/// Builds the node alone first, so that it gets exactly the features of `cargo run --release`.
+fn build_release() -> Result<(), String> {
+    cargo("build --release --quiet")?;
+    cargo("build --release --quiet --package rondo-loadgen").map(drop)
 }
 
 fn build() -> Result<(), String> {
@@ -216,9 +222,9 @@ fn measure_redis(options: &BenchOptions, report: &mut Report) -> Result<(), Stri
     Ok(())
 }
 
-/// A fresh cluster of the optimised binary, each node with one shard.
+/// A fresh cluster of the optimised binary, each node with one shard. Its nodes stop without waiting for load balancers.
 fn cluster(nodes: usize, flags: &[&str]) -> Result<Cluster, String> {
-    Cluster::start(&dist("rondo"), nodes, flags)
+    Cluster::start(&dist("rondo"), nodes, &[flags, &["--unready-seconds=0"]].concat())
 }
 
 /// The load generator's command `verb` for a cluster, with values of [`VALUE_BYTES`] and further `arguments`.

@@ -87,6 +87,24 @@ impl Server {
         Ok(Some(server))
     }
 
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    pub fn signal(&mut self, signal: Signal) -> Result<(), String> {
+        // The id of a process that has ended may belong to another one.
+        if !self.is_running() {
+            return Err(format!("the server at {} has ended", self.address));
+        }
+        kill_process(Pid::from_child(&self.child), signal).map_err(|error| error.to_string())
+    }
+
+    /// Sends SIGTERM, and waits until the process has ended.
+    pub fn stop(&mut self) -> Result<(), String> {
+        self.signal(Signal::TERM)?;
+        wait_within("the end of a server", ENDS_WITHIN, || !self.is_running())
+    }
+
     /// Kills the process without a clean stop.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
@@ -97,10 +115,7 @@ impl Server {
 impl Drop for Server {
     /// Stops the process cleanly first, because only then does it write its profile data for `cargo xtask dist`.
     fn drop(&mut self) {
-        if let Ok(None) = self.child.try_wait() {
-            let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
-            let _ = wait_within("the end of a server", ENDS_WITHIN, || !matches!(self.child.try_wait(), Ok(None)));
-        }
+        let _ = self.stop();
         self.kill();
     }
 }
@@ -142,6 +157,10 @@ impl Etcd {
 pub struct Cluster {
     /// The nodes, in order. Declared first, so that they stop before their data is deleted.
     pub nodes: Vec<Server>,
+    /// The control group of each node, if their memory is limited.
+    groups: Vec<MemoryGroup>,
+    memory_mib: Option<u64>,
+    program: PathBuf,
     /// The command that starts each node.
     commands: Vec<Command>,
     /// The flags passed to all nodes.
@@ -157,16 +176,27 @@ impl Cluster {
     /// Starts `count` nodes of `program` with these `flags` and waits until all are ready. Each has one shard unless
     /// the flags say otherwise.
     pub fn start(program: &Path, count: usize, flags: &[&str]) -> Result<Cluster, String> {
+        Cluster::start_limited(program, count, flags, None)
+    }
+
+    /// Like [`Cluster::start`]. With `memory_mib`, each node runs in a control group of its own, which needs root.
+    pub fn start_limited(
+        program: &Path,
+        count: usize,
+        flags: &[&str],
+        memory_mib: Option<u64>,
+    ) -> Result<Cluster, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
         let http = free_address()?;
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        let (nodes, commands, admins) = (Vec::new(), Vec::new(), Vec::new());
-        let mut cluster = Cluster { nodes, commands, flags, admins, http, directory };
+        let (nodes, groups, commands, admins) = Default::default();
+        let program = program.to_owned();
+        let mut cluster = Cluster { nodes, groups, memory_mib, program, commands, flags, admins, http, directory };
         let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
         // A single node has an empty join list and forms its own cluster.
         let join: Vec<String> = peers.iter().filter(|_| 1 < count).map(SocketAddr::to_string).collect();
         for peer in &peers {
-            cluster.add(program, *peer, &join)?;
+            cluster.add(*peer, &join)?;
         }
         if 1 < count {
             let order = || agent().post(format!("http://{}/admin/cluster/init", cluster.admins[0])).send_empty();
@@ -180,21 +210,23 @@ impl Cluster {
     pub fn join(&mut self) -> Result<(), String> {
         let first = &self.commands[0];
         let peer = first.get_args().find_map(|flag| flag.to_str()?.strip_prefix("--peer-listen=").map(str::to_owned));
-        let program = PathBuf::from(first.get_program());
-        self.add(&program, free_address()?, &[peer.ok_or("a node is told where it takes its peers")?])?;
+        self.add(free_address()?, &[peer.ok_or("a node is told where it takes its peers")?])?;
         self.wait_until_ready()
     }
 
-    fn add(&mut self, program: &Path, peer: SocketAddr, join: &[String]) -> Result<(), String> {
+    fn add(&mut self, peer: SocketAddr, join: &[String]) -> Result<(), String> {
         let (index, client, admin) = (self.nodes.len(), free_address()?, free_address()?);
         // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let log = File::create(self.log_of(index)).map_err(|error| format!("cannot create a log: {error}"))?;
-        let mut command = Command::new(program);
+        let group = self.memory_mib.map(MemoryGroup::create).transpose()?;
+        let mut command =
+            group.as_ref().map_or_else(|| Command::new(&self.program), |group| group.command(&self.program));
+        self.groups.extend(group);
         command
             .args(["serve", &format!("--name=n{index}"), &format!("--rack=r{index}")])
             .args((!join.is_empty()).then(|| format!("--join={}", join.join(","))))
-            .arg(format!("--data={}", self.directory.path().join(format!("n{index}")).display()))
+            .arg(format!("--data={}", self.data_of(index).display()))
             .args([
                 format!("--listen={client}"),
                 format!("--peer-listen={peer}"),
@@ -219,10 +251,27 @@ impl Cluster {
         self.admins[0]
     }
 
-    /// Waits until rebalancing has finished.
-    pub fn wait_until_ring_stays(&self) -> Result<(), String> {
-        let stays = || http_get(self.admins[0], "/admin/cluster").is_ok_and(|said| said.contains("\"steps_left\":0"));
-        wait_within("the ring", MOVED_WITHIN, stays)
+    /// The data directory of a node.
+    pub fn data_of(&self, index: usize) -> PathBuf {
+        self.directory.path().join(format!("n{index}"))
+    }
+
+    /// True if no keys are moving.
+    pub fn is_ring_settled(&self) -> bool {
+        http_get(self.admins[0], "/admin/cluster").is_ok_and(|said| said.contains("\"steps_left\":0"))
+    }
+
+    /// Kills and forgets the nodes from `index` on, which have left the cluster.
+    pub fn remove_from(&mut self, index: usize) {
+        self.nodes.drain(index..).for_each(|mut node| node.kill());
+        self.commands.truncate(index);
+        self.admins.truncate(index);
+    }
+
+    /// Starts a node that has ended. Does not wait until it is ready.
+    pub fn start_again(&mut self, index: usize) -> Result<(), String> {
+        self.nodes[index] = spawn(&mut self.commands[index], self.nodes[index].address)?;
+        Ok(())
     }
 
     /// Kills these nodes at once and restarts them. Returns the time from the restart until all are ready.
@@ -230,7 +279,7 @@ impl Cluster {
         self.nodes[victims.clone()].iter_mut().for_each(Server::kill);
         let began = Instant::now();
         for index in victims {
-            self.nodes[index] = spawn(&mut self.commands[index], self.nodes[index].address)?;
+            self.start_again(index)?;
         }
         self.wait_until_ready()?;
         Ok(began.elapsed())
@@ -239,9 +288,9 @@ impl Cluster {
     /// Kills a node, deletes its data directory and restarts it.
     pub fn lose_disk(&mut self, index: usize) -> Result<(), String> {
         self.nodes[index].kill();
-        let lost = self.directory.path().join(format!("n{index}"));
+        let lost = self.data_of(index);
         std::fs::remove_dir_all(&lost).map_err(|error| format!("{}: {error}", lost.display()))?;
-        self.nodes[index] = spawn(&mut self.commands[index], self.nodes[index].address)?;
+        self.start_again(index)?;
         self.wait_until_ready()
     }
 
@@ -264,17 +313,17 @@ impl Cluster {
         all.map_err(|error| self.with_logs(error))
     }
 
-    fn log_of(&self, index: usize) -> PathBuf {
+    pub fn log_of(&self, index: usize) -> PathBuf {
         self.directory.path().join(format!("n{index}.log"))
     }
 
     /// Appends the last lines of each node's log to an error.
     pub fn with_logs(&self, error: String) -> String {
         let mut lines = vec![error];
-        for (index, command) in self.commands.iter().enumerate() {
+        for index in 0..self.nodes.len() {
             let log = std::fs::read_to_string(self.log_of(index)).unwrap_or_default();
             let skipped = log.lines().count().saturating_sub(QUOTED_LOG_LINES);
-            lines.push(format!("n{index} ({}):", command.get_program().display()));
+            lines.push(format!("n{index} ({}):", self.program.display()));
             lines.extend(log.lines().skip(skipped).map(|line| format!("    {line}")));
         }
         lines.join("\n")

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::harness::table::{Row, markdown};
+use super::slo::row::{self, PhaseRow};
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Figure {
@@ -76,6 +77,8 @@ pub struct Report {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     comparisons: Vec<Comparison>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    phases: Vec<PhaseRow>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     rows: Vec<Row>,
     amounts: Vec<Amount>,
     notes: Vec<String>,
@@ -90,10 +93,16 @@ impl Report {
         self.comparisons.push(comparison);
     }
 
-    /// Adds a row of `--only big`, and shows it at once, because the whole run is long.
+    /// Adds a row of `--only big` or `--only slo`, and shows it at once, because the whole run is long.
     pub fn add_row(&mut self, row: Row) {
-        eprintln!("{}", row.line());
+        eprintln!("{}", row.line(row.has_kvrocks()));
         self.rows.push(row);
+    }
+
+    /// Adds a phase of `--only slo`, and shows it at once.
+    pub fn add_phase(&mut self, phase: PhaseRow) {
+        eprint!("{}", row::markdown(std::slice::from_ref(&phase)));
+        self.phases.push(phase);
     }
 
     /// Adds a measurement other than CPU per operation, with its budget in the same unit.
@@ -127,7 +136,7 @@ impl Report {
     }
 
     /// Formats the report as Markdown.
-    fn table(&self) -> String {
+    pub fn table(&self) -> String {
         let mut table = String::new();
         if !self.figures.is_empty() {
             table += "| case | depth | server CPU/op | x echo | budget | operations | p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|\n";
@@ -147,6 +156,7 @@ impl Report {
             );
         }
         table += &self.comparisons();
+        table += &row::markdown(&self.phases);
         table += &markdown(&self.rows);
         if !self.amounts.is_empty() {
             table += "\n| amount | measured | budget |\n|---|--:|--:|\n";

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 const LEGACY_ROOT: &str = "/sys/fs/cgroup/memory";
 const UNIFIED_ROOT: &str = "/sys/fs/cgroup";
@@ -18,7 +19,9 @@ impl MemoryGroup {
             true => (LEGACY_ROOT, "memory.limit_in_bytes", "memory.swappiness"),
             false => (UNIFIED_ROOT, "memory.max", "memory.swap.max"),
         };
-        let path = Path::new(root).join(format!("rondo-bench-{}", std::process::id()));
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        let path = Path::new(root).join(format!("rondo-bench-{}-{number}", std::process::id()));
         let failed = |error| format!("cannot limit the memory with {}: {error}; that needs root", path.display());
         fs::create_dir(&path).map_err(failed)?;
         let group = MemoryGroup { path: path.clone() };

@@ -1,8 +1,11 @@
 //! Runs the load generator against one target.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::{Harness, check_interrupt};
@@ -55,21 +58,34 @@ impl LoadGenerator {
     }
 
     fn timed(&self, reads: f64, connections: usize, seconds: u64) -> Command {
-        // A repeated seed would request the keys that the previous run left in the cache.
-        let seed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let mut command = self.writing("run");
-        command.args([format!("--reads={reads}"), format!("--connections={connections}"), format!("--seed={seed}")]);
-        command.args(["--warmup=0s", &format!("--duration={seconds}s")]);
+        let mut command = self.run(reads, Duration::ZERO, Duration::from_secs(seconds));
+        command.arg(format!("--connections={connections}"));
         command
     }
 
-    fn writing(&self, verb: &str) -> Command {
+    /// The command `run`, with this share of gets.
+    pub fn run(&self, reads: f64, warmup: Duration, duration: Duration) -> Command {
+        let mut command = self.seeded("run");
+        let [warmup, duration] = [warmup, duration].map(|time| time.as_millis());
+        command.args([format!("--reads={reads}"), format!("--warmup={warmup}ms"), format!("--duration={duration}ms")]);
+        command
+    }
+
+    /// A command that draws its keys with a fresh seed. A repeated seed would request the keys that the previous run
+    /// left in the cache.
+    pub fn seeded(&self, verb: &str) -> Command {
+        let mut command = self.writing(verb);
+        command.arg(format!("--seed={}", std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()));
+        command
+    }
+
+    pub fn writing(&self, verb: &str) -> Command {
         let mut command = self.command(verb);
         command.arg(format!("--value-size={}", self.value_bytes));
         command
     }
 
-    fn command(&self, verb: &str) -> Command {
+    pub fn command(&self, verb: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.arg(verb).args(&self.target).args(["--quiet", "--json=-", &format!("--keys={}", self.keys)]);
         command.env_remove("RONDO_ADDR");
@@ -77,15 +93,61 @@ impl LoadGenerator {
     }
 }
 
+/// A program that runs beside the benchmark. It is killed on drop.
+pub struct Background(Option<Child>);
+
+impl Background {
+    pub fn start(command: &mut Command) -> Result<Background, String> {
+        // In a process group of its own it misses Ctrl-C. The interrupt of `end` would be its second one, after which
+        // it prints no result.
+        let child = command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let child = child.map_err(|error| format!("cannot start {}: {error}", command.get_program().display()))?;
+        Ok(Background(Some(child)))
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.0.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+    }
+
+    /// Interrupts the program unless it has ended, and returns its output.
+    pub fn end(mut self) -> Result<Output, String> {
+        if self.is_running()
+            && let Some(child) = &self.0
+        {
+            kill_process(Pid::from_child(child), Signal::INT).map_err(|error| error.to_string())?;
+        }
+        let child = self.0.take().expect("only this function and drop take the child");
+        child.wait_with_output().map_err(|error| error.to_string())
+    }
+
+    /// Interrupts a load generator, and returns what it has measured.
+    pub fn interrupt(self) -> Result<Value, String> {
+        parse(&self.end()?)
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
 /// Runs the load generator and parses its JSON. Ignores the exit status, because the result reports failures.
-fn result_of(command: &mut Command) -> Result<Value, String> {
+pub fn result_of(command: &mut Command) -> Result<Value, String> {
     check_interrupt()?;
     let output = command.output().map_err(|error| format!("cannot start the load generator: {error}"))?;
     check_interrupt()?;
+    parse(&output)
+}
+
+fn parse(output: &Output) -> Result<Value, String> {
     serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-fn without_failures(result: Value) -> Result<Value, String> {
+pub fn without_failures(result: Value) -> Result<Value, String> {
     let [done, failed, not_found] = ["done", "failed", "not_found"].map(|field| number(&result, field));
     if 0.0 < done && failed + not_found == 0.0 {
         return Ok(result);

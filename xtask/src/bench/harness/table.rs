@@ -33,10 +33,16 @@ impl Row {
         Row { goal: Some(goal), ..self }
     }
 
-    pub fn line(&self) -> String {
-        let (rondo, kvrocks) = (self.amount(self.rondo), self.kvrocks.map(|amount| self.amount(amount)));
-        let goal = self.goal.map(|goal| self.verdict(goal));
-        format!("| {} | {rondo} | {} | {} |", self.what, kvrocks.unwrap_or_default(), goal.unwrap_or_default())
+    /// The row in Markdown, with or without the column for Kvrocks.
+    pub fn line(&self, has_kvrocks: bool) -> String {
+        let kvrocks = has_kvrocks.then(|| self.kvrocks.map(|amount| self.amount(amount)).unwrap_or_default());
+        let goal = self.goal.map(|goal| self.verdict(goal)).unwrap_or_default();
+        let cells = [Some(self.what.clone()), Some(self.amount(self.rondo)), kvrocks, Some(goal)];
+        format!("| {} |", cells.into_iter().flatten().collect::<Vec<_>>().join(" | "))
+    }
+
+    pub fn has_kvrocks(&self) -> bool {
+        self.kvrocks.is_some()
     }
 
     fn verdict(&self, goal: Goal) -> String {
@@ -69,8 +75,14 @@ impl Row {
 
 /// Formats the rows as a Markdown table; an empty string if there are none.
 pub fn markdown(rows: &[Row]) -> String {
-    let head = rows.first().map(|_| "| | rondo | Kvrocks | goal |\n|---|--:|--:|---|".to_owned());
-    head.into_iter().chain(rows.iter().map(Row::line)).map(|line| line + "\n").collect()
+    let has_kvrocks = rows.iter().any(Row::has_kvrocks);
+    let head = if has_kvrocks {
+        "| | rondo | Kvrocks | goal |\n|---|--:|--:|---|"
+    } else {
+        "| | rondo | goal |\n|---|--:|---|"
+    };
+    let lines = rows.iter().map(|row| row.line(has_kvrocks));
+    rows.first().map(|_| head.to_owned()).into_iter().chain(lines).map(|line| line + "\n").collect()
 }
 
 /// Formats a number with thousands separators.
@@ -89,11 +101,12 @@ mod tests {
     fn a_goal_is_met_missed_or_not_measured() {
         let rate =
             |kvrocks| Row::new("gets", 1_030_400.5, "/s").beside(kvrocks).with_goal(Goal::KvrocksTimesAtLeast(2.5));
-        assert_eq!(rate(Some(12.34)).line(), "| gets | 1,030,400 /s | 12.3 /s | at least 2.5 x Kvrocks: met |");
-        assert!(rate(Some(500_000.0)).line().ends_with(": **missed** |"));
-        assert_eq!(rate(None).line(), "| gets | 1,030,400 /s |  | at least 2.5 x Kvrocks: not measured |");
-        let reads = |reads| Row::new("reads", reads, "").with_goal(Goal::AtMost(1.1)).line();
+        assert_eq!(rate(Some(12.34)).line(true), "| gets | 1,030,400 /s | 12.3 /s | at least 2.5 x Kvrocks: met |");
+        assert!(rate(Some(500_000.0)).line(true).ends_with(": **missed** |"));
+        assert_eq!(rate(None).line(true), "| gets | 1,030,400 /s |  | at least 2.5 x Kvrocks: not measured |");
+        let reads = |reads| Row::new("reads", reads, "").with_goal(Goal::AtMost(1.1)).line(true);
         assert_eq!(reads(1.5), "| reads | 1.50 |  | at most 1.10: **missed** |");
         assert_eq!(reads(f64::NAN), "| reads | unknown |  | at most 1.10: not measured |");
+        assert_eq!(markdown(&[Row::new("gets", 2.0, "/s")]), "| | rondo | goal |\n|---|--:|---|\n| gets | 2 /s |  |\n");
     }
 }

@@ -1,0 +1,192 @@
+//! The phases at the fixed rate. Each runs the load generator through the client library, and meanwhile causes an event.
+//!
+//! An event is a function that returns when it is over, with a remark for its row. The load goes on until then, and for
+//! at least the time of a phase.
+
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use rustix::process::Signal;
+
+use super::picture::Band;
+use super::row::{PhaseRow, Tails};
+use super::{NODES, Phase, Run, VICTIM, pause, wait_for};
+use crate::bench::harness::load_generator::{Background, LoadGenerator};
+use crate::bench::harness::table::grouped;
+use crate::bench::report::Report;
+use crate::bench::{VALUE_BYTES, number};
+use crate::proc::output;
+
+/// The share of gets.
+pub(super) const READS: f64 = 0.9;
+/// The key prefixes of the main load and of the client that loads new keys.
+pub(super) const PREFIXES: [&str; 2] = ["key-", "new-"];
+/// The time in which the client opens its connections and learns the usual latency. It is not measured.
+const WARMUP: Duration = Duration::from_secs(1);
+/// The time from the start of the load generator to the event: its start, the warm-up, and a margin.
+const EVENT_AFTER: Duration = Duration::from_millis(1300);
+/// The bound of a load that ends by an interrupt, beyond the waits of its phase.
+const LOAD_MARGIN: Duration = Duration::from_secs(120);
+const HANG: Duration = Duration::from_secs(5);
+/// The node that restarts.
+const RESTARTED: usize = 1;
+/// How long the cluster may take to accept a command about a node that has just started, and a node to end after
+/// it has handed over its keys.
+const MEMBER_CHANGE_WITHIN: Duration = Duration::from_secs(20);
+/// Directories beside those of the nodes. They are deleted after the phase, because that disturbs the disk.
+const BACKUP: &str = "backup";
+const LOST_DISK: &str = "lost-disk";
+
+impl Run<'_> {
+    /// Measures the fixed rate while `event` happens, and adds the row.
+    pub(super) fn measure_beside(
+        &mut self,
+        phase: Phase,
+        report: &mut Report,
+        event: impl FnOnce(&mut Self) -> Result<String, String>,
+    ) -> Result<(), String> {
+        let rate = self.fixed_rate(report)?;
+        let time = if phase == Phase::Steady { self.steady_time } else { self.phase_time };
+        let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.harness.wait_limit))?;
+        pause(EVENT_AFTER)?;
+        let (began, event_at) = (Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default());
+        let remark = event(self);
+        let event_took = began.elapsed();
+        // After an interrupt, the seconds so far still make a row.
+        let paused = pause(time.saturating_sub(began.elapsed()));
+        let result = load.interrupt()?;
+        self.keep(&phase.name(), &result);
+        if phase == Phase::Steady {
+            self.steady = Some(Tails::of(&result));
+        }
+        let shown = remark.clone().unwrap_or_else(|_| "**the event failed**".to_owned());
+        report.add_phase(PhaseRow::new(phase, shown, &result, self.steady, rate));
+        self.bands.push(Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took))));
+        for leftover in [BACKUP, LOST_DISK].map(|name| self.cluster.directory.path().join(name)) {
+            if leftover.exists() {
+                fs::remove_dir_all(&leftover).map_err(|error| format!("{}: {error}", leftover.display()))?;
+            }
+        }
+        if matches!(phase, Phase::Ingest | Phase::Wipe | Phase::Join) {
+            self.let_merges_settle(self.phase_time, phase, report);
+        }
+        remark.and(paused)
+    }
+
+    fn fixed_load(&self, rate: u64, longest: Duration) -> Command {
+        let mut command = self.generator.run(READS, WARMUP, longest + LOAD_MARGIN);
+        // The timeout is the default of the client library. The connections only raise the bound of the calls in
+        // progress, which a program does not have.
+        command.args(["--client", "--timeout=5s", "--connections=48", "--arrivals=poisson", &format!("--rate={rate}")]);
+        command.arg("--record").arg(self.record(PREFIXES[0]));
+        command
+    }
+
+    pub(super) fn hang(&mut self) -> Result<String, String> {
+        self.cluster.nodes[VICTIM].signal(Signal::STOP)?;
+        let paused = pause(HANG);
+        self.cluster.nodes[VICTIM].signal(Signal::CONT)?;
+        paused.and_then(|()| self.until_in_sync(self.short_wait()))
+    }
+
+    pub(super) fn restart(&mut self) -> Result<String, String> {
+        self.cluster.nodes[RESTARTED].stop()?;
+        self.cluster.start_again(RESTARTED)?;
+        self.until_in_sync(self.short_wait())
+    }
+
+    pub(super) fn kill(&mut self) -> Result<String, String> {
+        self.cluster.nodes[VICTIM].kill();
+        Ok(String::new())
+    }
+
+    pub(super) fn start_victim(&mut self) -> Result<String, String> {
+        self.cluster.start_again(VICTIM)?;
+        self.until_in_sync(self.short_wait())
+    }
+
+    pub(super) fn backup(&mut self) -> Result<String, String> {
+        let place = self.cluster.directory.path().join(BACKUP);
+        self.job(&["backup", "create", &format!("--to={}", place.display())])
+    }
+
+    /// Runs a command that follows a job of the first node.
+    pub(super) fn job(&mut self, words: &[&str]) -> Result<String, String> {
+        let (began, mut job) = (Instant::now(), Background::start(&mut self.command(words))?);
+        let is_done = wait_for(self.short_wait(), || !job.is_running())?;
+        let (seconds, ended) = (began.elapsed().as_secs_f64(), job.end()?);
+        match ended.status.code() {
+            Some(0) => Ok(format!("done in {seconds:.0} s")),
+            Some(130) if !is_done => Ok(format!("cancelled after {seconds:.0} s")),
+            _ => Err(format!("{}: {}: {}", words[0], ended.status, String::from_utf8_lossy(&ended.stderr))),
+        }
+    }
+
+    pub(super) fn flood(&mut self) -> Result<String, String> {
+        let mut flood = self.generator.run(1.0, Duration::ZERO, self.phase_time + LOAD_MARGIN);
+        self.beside_second_client(flood.args(["--connections=48", "--depth=64"]), "gets")
+    }
+
+    pub(super) fn ingest(&mut self) -> Result<String, String> {
+        let target = ["--addr".to_owned(), self.cluster.addresses()];
+        // More keys than it can write in the phase.
+        let mut load = LoadGenerator::new(self.harness, target, 1 << 32, VALUE_BYTES).writing("load");
+        load.args(["--connections=6", "--depth=64", "--prefix", PREFIXES[1], "--record"]).arg(self.record(PREFIXES[1]));
+        self.beside_second_client(&mut load, "puts")
+    }
+
+    fn beside_second_client(&self, command: &mut Command, what: &str) -> Result<String, String> {
+        let client = Background::start(command)?;
+        pause(self.phase_time)?;
+        let result = client.interrupt()?;
+        self.keep(&format!("second-client-{what}"), &result);
+        Ok(format!("{} {what} a second", grouped((number(&result, "done") / number(&result, "seconds")) as i64)))
+    }
+
+    pub(super) fn wipe(&mut self) -> Result<String, String> {
+        self.cluster.nodes[VICTIM].kill();
+        let (data, lost) = (self.cluster.data_of(VICTIM), self.cluster.directory.path().join(LOST_DISK));
+        fs::rename(&data, lost).map_err(|error| format!("{}: {error}", data.display()))?;
+        self.cluster.start_again(VICTIM)?;
+        // A cluster that was not in sync before may never be.
+        self.until_in_sync(if self.began_in_sync { self.harness.wait_limit } else { self.short_wait() })
+    }
+
+    pub(super) fn join(&mut self) -> Result<String, String> {
+        self.cluster.join()?;
+        self.move_keys(&["cluster", "add", "--yes"])
+    }
+
+    pub(super) fn leave(&mut self) -> Result<String, String> {
+        let remark = self.move_keys(&["cluster", "leave", &format!("n{NODES}"), "--yes"])?;
+        let has_ended = || self.cluster.nodes.get_mut(NODES).is_none_or(|node| !node.is_running());
+        let has_ended = wait_for(MEMBER_CHANGE_WITHIN, has_ended)?;
+        self.cluster.remove_from(NODES);
+        Ok(if has_ended { remark } else { format!("{remark}; **the node did not end, and was killed**") })
+    }
+
+    /// Changes the ring, and waits until the keys have moved.
+    fn move_keys(&mut self, words: &[&str]) -> Result<String, String> {
+        let mut refusal = String::new();
+        let is_accepted = || output(&mut self.command(words)).map_err(|error| refusal = error).is_ok();
+        if !wait_for(MEMBER_CHANGE_WITHIN, is_accepted)? {
+            return Err(refusal);
+        }
+        let began = Instant::now();
+        let have_moved = wait_for(self.harness.wait_limit, || self.cluster.is_ring_settled())?;
+        let seconds = began.elapsed().as_secs_f64();
+        Ok(if have_moved {
+            format!("keys moved in {seconds:.0} s")
+        } else {
+            format!("**keys still move after {seconds:.0} s**")
+        })
+    }
+
+    fn until_in_sync(&self, limit: Duration) -> Result<String, String> {
+        Ok(match self.wait_until_in_sync(limit)? {
+            Some(time) => format!("in sync after {:.0} s", time.as_secs_f64()),
+            None => format!("**not in sync after {} s**", limit.as_secs()),
+        })
+    }
+}

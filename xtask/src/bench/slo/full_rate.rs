@@ -1,0 +1,159 @@
+//! The phases at the highest rate: the load, the catching up of a node, the overload and the verification.
+//!
+//! They use the load generator's own connections, because the client library would take too much of the shared cores.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::events::{PREFIXES, READS};
+use super::{Phase, Run, VICTIM, start_cluster};
+use crate::bench::harness::Harness;
+use crate::bench::harness::load_generator::{LoadGenerator, result_of, without_failures};
+use crate::bench::harness::table::{Goal, Row, grouped};
+use crate::bench::report::Report;
+use crate::bench::{VALUE_BYTES, number, say};
+use crate::servers::Server;
+
+/// The longest measurement of a highest rate.
+const PROBE_TIME_MAX: Duration = Duration::from_secs(5);
+/// The fixed rate is the highest one divided by this.
+const RATE_DIVISOR: f64 = 4.0;
+/// The merges after the load get this many times the duration of a phase.
+const SETTLE_PHASES_MAX: u32 = 3;
+const IN_SYNC_SECONDS_MAX: f64 = 10.0;
+const SLOWEST_PUT_MILLIS_MAX: f64 = 500.0;
+/// The least rate of the load, as a multiple of that of the other program.
+const LOAD_RATIO_MIN: f64 = 0.8;
+const TIMELY_PERCENT_MIN: f64 = 85.0;
+
+impl Run<'_> {
+    /// Writes every key, and returns the rate.
+    pub(super) fn load(&mut self, report: &mut Report) -> Result<f64, String> {
+        say(&format!("the load of {} keys", grouped(self.keys as i64)));
+        let result = load(&self.generator)?;
+        self.keep("load", &result);
+        let what = format!("a load of {} keys at the highest rate", grouped(self.keys as i64));
+        report.add_row(Row::new(what, rate_of(&result), "/s"));
+        report.add_row(
+            Row::new("its slowest put", slowest_put(&result), "ms").with_goal(Goal::AtMost(SLOWEST_PUT_MILLIS_MAX)),
+        );
+        report.add_row(Row::new("its puts that were repeated", number(&result, "retries"), ""));
+        report.add_row(self.time_until_in_sync("in sync after its end", IN_SYNC_SECONDS_MAX)?);
+        self.let_merges_settle(SETTLE_PHASES_MAX * self.phase_time, Phase::Load, report);
+        self.save(report);
+        Ok(rate_of(&result))
+    }
+
+    /// The rate of `--rate`, or else a quarter of the highest one, which the first call measures.
+    pub(super) fn fixed_rate(&mut self, report: &mut Report) -> Result<u64, String> {
+        if let Some(rate) = self.rate {
+            return Ok(rate);
+        }
+        let highest = self.highest_rate(READS)?;
+        report.add_row(Row::new("the highest rate of 90 % gets", highest, "/s"));
+        Ok(*self.rate.insert((highest / RATE_DIVISOR).ceil() as u64))
+    }
+
+    pub(super) fn overload(&mut self, report: &mut Report) -> Result<(), String> {
+        let highest = self.highest_rate(1.0)?;
+        report.add_row(Row::new("the highest rate of gets", highest, "/s"));
+        let mut step = self.generator.seeded("step");
+        step.args(["--reads=1", "--factors=2", "--timeout=200ms", "--connections=48", &format!("--rate={highest}")]);
+        let result = result_of(step.arg(format!("--duration={}s", self.phase_time.as_secs().div_ceil(2))))?;
+        self.keep("overload", &result);
+        let step = &result["steps"][0];
+        let what = "twice that rate with a timeout of 200 ms: timely replies, of the highest rate";
+        let timely = 100.0 * number(step, "good_per_second") / highest;
+        report.add_row(Row::new(what, timely, "%").with_goal(Goal::AtLeast(TIMELY_PERCENT_MIN)));
+        if let Some(why) = step["was_the_limit"].as_str() {
+            report.note(&format!("In `overload` the load generator was a limit: {why}."));
+        }
+        Ok(())
+    }
+
+    pub(super) fn away(&mut self, report: &mut Report) -> Result<(), String> {
+        let (puts, target) = (self.away_puts, ["--addr".to_owned(), self.cluster.addresses()]);
+        self.cluster.nodes[VICTIM].kill();
+        let written = load(&LoadGenerator::new(self.harness, target, puts, VALUE_BYTES));
+        self.cluster.start_again(VICTIM)?;
+        let written = written?;
+        self.keep("away", &written);
+        let what = format!("a node was away for {} puts: from its start until in sync", grouped(puts as i64));
+        report.add_row(self.time_until_in_sync(&what, number(&written, "seconds"))?);
+        self.let_merges_settle(self.phase_time, Phase::Away, report);
+        Ok(())
+    }
+
+    /// Checks that every loaded key has an intact value, and that no acknowledged write of a phase is lost.
+    pub(super) fn verify(&mut self, report: &mut Report) -> Result<(), String> {
+        let mut checks = vec![("loaded keys that are missing or damaged", self.generator.command("verify"))];
+        let whats = ["keys without their last acknowledged put", "new keys of the other client that are missing"];
+        for (prefix, what) in PREFIXES.into_iter().zip(whats).filter(|(prefix, _)| self.record(prefix).exists()) {
+            let mut command = self.generator.command("verify");
+            command.args(["--prefix", prefix, "--record"]).arg(self.record(prefix));
+            checks.push((what, command));
+        }
+        let mut problems = Vec::new();
+        for (what, mut command) in checks {
+            let result = result_of(command.args(["--connections=12", "--depth=32", "--retry-for=120s"]))?;
+            let [done, failed, wrong] = ["done", "failed", "wrong_keys"].map(|field| number(&result, field));
+            let what = format!("{what}, of {}", grouped((done + failed) as i64));
+            report.add_row(Row::new(&what, wrong, "").with_goal(Goal::AtMost(0.0)));
+            problems.extend((wrong != 0.0).then(|| format!("{what}: {}", result["wrong_keys_by_kind"])));
+        }
+        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
+    }
+
+    fn highest_rate(&self, reads: f64) -> Result<f64, String> {
+        let mut command = self.generator.run(reads, Duration::ZERO, self.phase_time.min(PROBE_TIME_MAX));
+        Ok(rate_of(&without_failures(result_of(command.args(["--connections=48", "--depth=2"]))?)?))
+    }
+
+    /// Waits until the nodes are in sync, and returns the row with that time. If the wait ends first, the row has its
+    /// length, which can miss the goal but cannot meet it.
+    fn time_until_in_sync(&self, what: &str, seconds_max: f64) -> Result<Row, String> {
+        let (goal, waited) = (Goal::AtMost(seconds_max), self.harness.wait_limit.as_secs_f64());
+        if let Some(time) = self.wait_until_in_sync(self.harness.wait_limit)? {
+            return Ok(Row::new(what, time.as_secs_f64(), "s").with_goal(goal));
+        }
+        let row = Row::new(format!("{what}: **more than**"), waited, "s");
+        Ok(if seconds_max < waited { row.with_goal(goal) } else { row })
+    }
+}
+
+/// Loads as many keys into a cluster of another program, and compares its rate with `ours`.
+pub(super) fn load_beside(
+    harness: &Harness,
+    program: &Path,
+    keys: u64,
+    ours: f64,
+    report: &mut Report,
+) -> Result<(), String> {
+    say(&format!("the same load on {}", program.display()));
+    let (mut cluster, generator) = start_cluster(harness, program, keys)?;
+    let result = load(&generator).map_err(|error| cluster.with_logs(error));
+    cluster.nodes.iter_mut().for_each(Server::kill);
+    let result = result?;
+    report.add_row(Row::new("the same load on the other program", rate_of(&result), "/s"));
+    report.add_row(Row::new("its slowest put", slowest_put(&result), "ms"));
+    let ratio = Row::new("the rate of the load, of that of the other program", ours / rate_of(&result), "x");
+    report.add_row(ratio.with_goal(Goal::AtLeast(LOAD_RATIO_MIN)));
+    report.note(&format!("The other program is {}.", program.display()));
+    Ok(())
+}
+
+/// Writes each key once, with the default quorum.
+fn load(generator: &LoadGenerator) -> Result<Value, String> {
+    without_failures(result_of(generator.writing("load").args(["--connections=18", "--depth=32", "--retry-for=120s"]))?)
+}
+
+fn rate_of(result: &Value) -> f64 {
+    number(result, "done") / number(result, "seconds")
+}
+
+/// In milliseconds.
+fn slowest_put(result: &Value) -> f64 {
+    number(&result["put"], "max_micros") / 1e3
+}

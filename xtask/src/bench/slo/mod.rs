@@ -1,0 +1,341 @@
+//! Measures the objective on a cluster: three nodes with default settings and four times as much data as memory, at a
+//! fixed rate through the client library, beside faults and background work.
+//!
+//! ```text
+//! load ──► phases ──► verify ──► the same load on the program of --beside
+//!            │
+//!            ╰─ start the nodes that are down ──► wait until in sync ──► measure ──► write table and picture
+//! ```
+//!
+//! A phase that fails is named in the report, and the run goes on. `events` has the phases at the fixed rate,
+//! `full_rate` those at the highest rate, and `row` judges the former.
+
+mod events;
+mod full_rate;
+mod phase;
+mod picture;
+pub mod row;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{Args, ValueEnum, value_parser};
+use serde_json::Value;
+
+use super::harness::load_generator::LoadGenerator;
+use super::harness::process::settle;
+use super::harness::table::grouped;
+use super::harness::{Harness, OBJECT_OVERHEAD_BYTES, check_interrupt};
+use super::report::Report;
+use super::{BenchOptions, VALUE_BYTES, say};
+use crate::proc::{release, target};
+use crate::servers::{Cluster, Server};
+use phase::Phase;
+use picture::Band;
+use row::Tails;
+
+const NODES: usize = 3;
+/// The node that hangs, is killed, is away and loses its disk.
+const VICTIM: usize = 2;
+/// The default size of the values of all keys, as a multiple of a node's memory.
+const DATA_TO_MEMORY: u64 = 4;
+/// The disk space needed, in copies of the data: three nodes with half as much again for merges, and one copy for the
+/// backup, the lost disk or the fourth node.
+const COPIES_ON_DISK: u64 = 6;
+/// The time between two questions to the nodes. It is long, because the questions compete with the load for the cores.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The nodes count as in sync once they have said so for this long. Their reports are up to a second old.
+const IN_SYNC_FOR: Duration = Duration::from_millis(1500);
+/// The nodes count as settled after being idle for this long.
+const QUIET_FOR: Duration = Duration::from_secs(2);
+
+/// Options of `--only slo`.
+#[derive(Args)]
+#[command(next_help_heading = "With --only slo")]
+pub struct SloOptions {
+    /// The phases to run, always in the order of this list. The keys are loaded in any case [default: all]
+    #[arg(long, value_name = "PHASE,…", value_delimiter = ',', requires = "only")]
+    phases: Vec<Phase>,
+    /// Requests per second [default: a quarter of the highest rate]
+    #[arg(long, value_name = "PER_SECOND", value_parser = value_parser!(u64).range(1..1 << 29), requires = "only")]
+    rate: Option<u64>,
+    /// Duration of the steady phase.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
+    steady_seconds: u64,
+    /// The shortest duration of the other phases. Each waits up to twice as long for its event to end; `wipe`, `join`
+    /// and `leave` wait up to --wait-seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
+    phase_seconds: u64,
+    /// The number of puts that a node misses in the phase `away` [default: a quarter of the keys]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..1 << 40), requires = "only")]
+    away_puts: Option<u64>,
+    /// Skip the phases that would begin later than this after the start, except `verify`.
+    #[arg(long, value_name = "SECONDS", requires = "only")]
+    skip_after: Option<u64>,
+}
+
+/// The state of one run.
+struct Run<'a> {
+    cluster: Cluster,
+    harness: &'a Harness,
+    generator: LoadGenerator,
+    keys: u64,
+    away_puts: u64,
+    /// The fixed rate, once it is known.
+    rate: Option<u64>,
+    steady_time: Duration,
+    phase_time: Duration,
+    /// Whether the nodes were in sync when the current phase began.
+    began_in_sync: bool,
+    /// The latencies of the steady phase, which the others are compared with.
+    steady: Option<Tails>,
+    bands: Vec<Band>,
+    /// The directory for the table, the picture, the results of the load generator and the logs.
+    output: PathBuf,
+}
+
+/// Runs the chosen phases. Fails if one of them could not be measured or a key is wrong, but not for a missed goal.
+pub fn measure(bench: &BenchOptions, report: &mut Report) -> Result<(), String> {
+    let (options, began) = (&bench.slo, Instant::now());
+    let phases = options.phases()?;
+    if let Some(missing) = bench.beside.as_ref().filter(|program| !program.is_file()) {
+        return Err(format!("{} is missing; --beside names another rondo program", missing.display()));
+    }
+    let four_times = DATA_TO_MEMORY * (bench.harness.memory_mib << 20) / VALUE_BYTES as u64;
+    let keys = bench.harness.keys.unwrap_or(four_times);
+    let disk_bytes = COPIES_ON_DISK * keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) + (1 << 30);
+    let harness = Harness::new(&bench.harness, release("rondo"), disk_bytes)?;
+    let mut run = Run::start(bench, &harness, keys)?;
+    report.note(&format!(
+        "{}: three nodes with {} MiB each and {} keys of 1 KB, which are {:.1} times that memory.",
+        harness.rondo.display(),
+        harness.memory_mib,
+        grouped(keys as i64),
+        (DATA_TO_MEMORY * keys) as f64 / four_times as f64,
+    ));
+    let load_rate = run.load(report).map_err(|error| run.cluster.with_logs(error))?;
+    let mut failed = Vec::new();
+    for phase in phases.into_iter().take_while(|_| check_interrupt().is_ok()) {
+        let (name, elapsed) = (phase.name(), began.elapsed().as_secs());
+        if phase != Phase::Verify && options.skip_after.is_some_and(|limit| limit < elapsed) {
+            report.note(&format!("**`{name}` was skipped**, because of `--skip-after`."));
+            continue;
+        }
+        say(&format!("{name}, {elapsed} s after the start"));
+        let measured = run.prepare(phase, report).and_then(|()| run.perform(phase, report));
+        if let Err(error) = measured.and(run.check_nodes(phase)) {
+            eprintln!("FAILED: {name}: {}", run.cluster.with_logs(error.clone()));
+            report.note(&format!("**`{name}` failed:** {}", error.trim()));
+            failed.push(name);
+        }
+        run.save(report);
+    }
+    let output = run.end();
+    if let Some(other) = &bench.beside
+        && let Err(error) =
+            check_interrupt().and_then(|()| full_rate::load_beside(&harness, other, keys, load_rate, report))
+    {
+        report.note(&format!("**The load on {} failed:** {error}", other.display()));
+        failed.push("--beside".to_owned());
+    }
+    write(&output.join("table.md"), &report.table());
+    eprintln!("the run took {} s; table, picture and logs are in {}", began.elapsed().as_secs(), output.display());
+    if failed.is_empty() { check_interrupt() } else { Err(format!("these phases failed: {}", failed.join(", "))) }
+}
+
+impl SloOptions {
+    /// The chosen phases after the load, in their order.
+    fn phases(&self) -> Result<Vec<Phase>, String> {
+        let is_chosen = |phase: &Phase| self.phases.is_empty() || self.phases.contains(phase);
+        if is_chosen(&Phase::Leave) && !is_chosen(&Phase::Join) {
+            return Err("--phases: `leave` removes the node that `join` adds; name both".to_owned());
+        }
+        Ok(Phase::value_variants().iter().copied().filter(|phase| *phase != Phase::Load && is_chosen(phase)).collect())
+    }
+}
+
+impl<'a> Run<'a> {
+    fn start(bench: &BenchOptions, harness: &'a Harness, keys: u64) -> Result<Run<'a>, String> {
+        let (options, output) = (&bench.slo, target().join("slo"));
+        let emptied = if output.exists() { fs::remove_dir_all(&output) } else { Ok(()) };
+        let created = emptied.and_then(|()| fs::create_dir_all(&output));
+        created.map_err(|error| format!("{}: {error}", output.display()))?;
+        let time = |seconds: u64| Duration::from_secs(if bench.quick { seconds.div_ceil(10) } else { seconds });
+        let (cluster, generator) = start_cluster(harness, &harness.rondo, keys)?;
+        Ok(Run {
+            cluster,
+            harness,
+            generator,
+            keys,
+            away_puts: options.away_puts.unwrap_or(keys.div_ceil(4)),
+            rate: options.rate,
+            steady_time: time(options.steady_seconds),
+            phase_time: time(options.phase_seconds),
+            began_in_sync: true,
+            steady: None,
+            bands: Vec::new(),
+            output,
+        })
+    }
+
+    /// Brings the cluster into the state in which `phase` begins, whatever the phases before have left behind.
+    fn prepare(&mut self, phase: Phase, report: &mut Report) -> Result<(), String> {
+        if phase == Phase::Return {
+            self.cluster.nodes[VICTIM].kill();
+            return Ok(());
+        }
+        for node in 0..self.cluster.nodes.len() {
+            if !self.cluster.nodes[node].is_running() {
+                self.cluster.start_again(node)?;
+            }
+        }
+        self.began_in_sync = self.wait_until_in_sync(self.short_wait())?.is_some();
+        if !self.began_in_sync {
+            report.note(&format!("`{}` began while the nodes were not in sync.", phase.name()));
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, phase: Phase, report: &mut Report) -> Result<(), String> {
+        match phase {
+            Phase::Load => unreachable!("the load precedes all phases"),
+            Phase::Steady => self.measure_beside(phase, report, |_| Ok(String::new())),
+            Phase::Hang => self.measure_beside(phase, report, Run::hang),
+            Phase::Restart => self.measure_beside(phase, report, Run::restart),
+            Phase::Kill => self.measure_beside(phase, report, Run::kill),
+            Phase::Return => self.measure_beside(phase, report, Run::start_victim),
+            Phase::Backup => self.measure_beside(phase, report, Run::backup),
+            Phase::Scrub => self.measure_beside(phase, report, |run| run.job(&["scrub"])),
+            Phase::Flood => self.measure_beside(phase, report, Run::flood),
+            Phase::Overload => self.overload(report),
+            Phase::Ingest => self.measure_beside(phase, report, Run::ingest),
+            Phase::Away => self.away(report),
+            Phase::Wipe => self.measure_beside(phase, report, Run::wipe),
+            Phase::Join => self.measure_beside(phase, report, Run::join),
+            Phase::Leave => self.measure_beside(phase, report, Run::leave),
+            Phase::Verify => self.verify(report),
+        }
+    }
+
+    /// Fails if a node has ended although `phase` did not end it.
+    fn check_nodes(&mut self, phase: Phase) -> Result<(), String> {
+        let mut nodes = self.cluster.nodes.iter_mut().map(Server::is_running).enumerate();
+        let ended = nodes.find(|&(node, is_running)| !is_running && (phase, node) != (Phase::Kill, VICTIM));
+        ended.map_or(Ok(()), |(node, _)| Err(format!("n{node} has ended, perhaps for lack of memory")))
+    }
+
+    /// The longest wait for a backup, for a scrub, and for nodes that have missed only a few seconds.
+    fn short_wait(&self) -> Duration {
+        2 * self.phase_time
+    }
+
+    /// Returns the time until all nodes were in sync; `None` if they were not within `limit`.
+    fn wait_until_in_sync(&self, limit: Duration) -> Result<Option<Duration>, String> {
+        let (began, mut since) = (Instant::now(), None);
+        loop {
+            since = self.cluster.is_in_sync().then(|| since.unwrap_or_else(|| began.elapsed()));
+            match since {
+                Some(since) if since + IN_SYNC_FOR <= began.elapsed() => return Ok(Some(since)),
+                None if limit < began.elapsed() => return Ok(None),
+                Some(_) | None => pause(LOOK_INTERVAL)?,
+            }
+        }
+    }
+
+    /// Gives the merges after many writes up to `limit`, so that they do not count against the next phase.
+    fn let_merges_settle(&self, limit: Duration, after: Phase, report: &mut Report) {
+        let pids: Vec<u32> = self.cluster.nodes.iter().map(Server::pid).collect();
+        if settle(&pids, QUIET_FOR, limit).is_err() {
+            report.note(&format!("The nodes were still busy {} s after `{}`.", limit.as_secs(), after.name()));
+        }
+    }
+
+    /// The file in which the load generator records the acknowledged writes of keys with this prefix.
+    fn record(&self, prefix: &str) -> PathBuf {
+        self.cluster.directory.path().join(format!("{prefix}acknowledged"))
+    }
+
+    /// A command of the program under test, for the first node.
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(&self.harness.rondo);
+        command.args(words).arg(format!("--admin={}", self.cluster.admin()));
+        command
+    }
+
+    /// Keeps a result of the load generator, for `rondo-loadgen report`.
+    fn keep(&self, name: &str, result: &Value) {
+        write(&self.output.join(format!("{name}.json")), &result.to_string());
+    }
+
+    /// Writes all that is known so far, so that a later failure loses nothing.
+    fn save(&self, report: &Report) {
+        write(&self.output.join("table.md"), &report.table());
+        if !self.bands.is_empty() {
+            write(&self.output.join("slo.svg"), &picture::draw(&self.bands));
+        }
+        for node in 0..self.cluster.nodes.len() {
+            let log = fs::read_to_string(self.cluster.log_of(node)).unwrap_or_else(|error| error.to_string());
+            write(&self.output.join(format!("n{node}.log")), &log);
+        }
+    }
+
+    /// Kills the nodes, deletes their data, and returns the directory of the results.
+    fn end(mut self) -> PathBuf {
+        self.cluster.nodes.iter_mut().for_each(Server::kill);
+        self.output
+    }
+}
+
+fn start_cluster(harness: &Harness, program: &Path, keys: u64) -> Result<(Cluster, LoadGenerator), String> {
+    let cluster = Cluster::start_limited(program, NODES, &["--redis-listen="], Some(harness.memory_mib))?;
+    cluster.wait_until_in_sync()?;
+    let generator = LoadGenerator::new(harness, ["--addr".to_owned(), cluster.addresses()], keys, VALUE_BYTES);
+    Ok((cluster, generator))
+}
+
+/// Sleeps, but fails soon after an interrupt.
+fn pause(time: Duration) -> Result<(), String> {
+    let until = Instant::now() + time;
+    while let Some(left) = until.checked_duration_since(Instant::now()) {
+        check_interrupt()?;
+        thread::sleep(left.min(LOOK_INTERVAL));
+    }
+    Ok(())
+}
+
+/// Polls `is_there`. Returns false if it did not hold within `limit`.
+fn wait_for(limit: Duration, mut is_there: impl FnMut() -> bool) -> Result<bool, String> {
+    let began = Instant::now();
+    while !is_there() {
+        if limit < began.elapsed() {
+            return Ok(false);
+        }
+        pause(LOOK_INTERVAL)?;
+    }
+    Ok(true)
+}
+
+/// Writes a file of results. A failure does not end the run, whose table is also printed.
+fn write(path: &Path, text: &str) {
+    if let Err(error) = fs::write(path, text) {
+        eprintln!("cannot write {}: {error}", path.display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn phases(chosen: &str) -> Result<Vec<Phase>, String> {
+        BenchOptions::of_flags(&["--only=slo", "--phases", chosen]).slo.phases()
+    }
+
+    #[test]
+    fn phases_run_in_their_own_order_and_a_node_leaves_only_after_it_has_joined() {
+        assert_eq!(phases("verify,kill,load,steady"), Ok(vec![Phase::Steady, Phase::Kill, Phase::Verify]));
+        assert!(phases("leave").is_err_and(|error| error.contains("join")));
+    }
+}

@@ -1,0 +1,52 @@
+//! The phases of the benchmark, in the order in which they run.
+
+use clap::ValueEnum;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Phase {
+    /// All keys are loaded at the highest rate.
+    Load,
+    /// Nothing happens.
+    Steady,
+    /// A node hangs for 5 s.
+    Hang,
+    /// A node restarts.
+    Restart,
+    /// A node is killed.
+    Kill,
+    /// The killed node returns.
+    Return,
+    /// A node makes a backup.
+    Backup,
+    /// A node scrubs.
+    Scrub,
+    /// Another client floods with gets.
+    Flood,
+    /// Gets come at twice the highest rate.
+    Overload,
+    /// Another client loads new keys.
+    Ingest,
+    /// A node is away during many puts, and catches up.
+    Away,
+    /// A node is wiped and refilled.
+    Wipe,
+    /// A fourth node joins.
+    Join,
+    /// The fourth node leaves.
+    Leave,
+    /// Every key is read and checked.
+    Verify,
+}
+
+impl Phase {
+    /// The word in `--phases`.
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// The sentence of `--help`, as the title of a row.
+    pub fn title(self) -> String {
+        let help = self.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
+        help.unwrap_or_default().trim_end_matches('.').to_lowercase()
+    }
+}
