@@ -4,10 +4,11 @@
 //! Both read through a client that is logged in as the caller, so they see the same data as that user's applications.
 
 use axum::http::StatusCode;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use rondo_client::{Client, Error, Get, KeysWanted, Options, Refusal as Reason};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
+use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::peer::FetchAnswer;
 use serde_json::{Value, json};
 
@@ -36,10 +37,13 @@ pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Valu
         Some(FetchAnswer::Object(object)) => Some(object),
         Some(FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_)) | None => None,
     });
+    let merged = objects.cloned().reduce(|all, next| all.merge(&next, ConflictPolicy::Siblings, &mut BytesMut::new()));
+    let mut siblings: Vec<_> = merged.iter().flat_map(|object| object.siblings()).map(|it| it.kind).collect();
+    siblings.sort_by_key(|kind| kind.expires_at().map_or(u64::MAX, Hlc::millis));
     let value_json = |value: &Bytes| {
-        let equal = objects.clone().flat_map(|object| object.siblings()).filter(|it| it.kind.value() == Some(value));
-        let own =
-            equal.map(|sibling| sibling.kind.expires_at().map(Hlc::millis)).max_by_key(|at| at.unwrap_or(u64::MAX));
+        // Siblings may have equal bytes, so each one is used once.
+        let equal = siblings.iter().rposition(|kind| kind.value() == Some(value));
+        let own = equal.map(|index| siblings.remove(index).expires_at().map(Hlc::millis));
         let expires_at = own.unwrap_or(found.expires_at.map(unix_millis_of));
         let about = json!({ "bytes": value.len(), "digest": value_digest(value), "expires_at": expires_at });
         set_bytes(about, "value", beginning(value, PAGE_VALUE_BYTES_MAX / found.values.len()))

@@ -7,6 +7,7 @@ use flume::{Receiver, Sender};
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Get, Keys, KeysWanted, Level, Operation, Options, Outcome as Answer, Refusal};
 use rondo_protocol::key_list::KeyCursor;
+use serde_json::Value;
 
 use super::ExportArguments;
 use crate::cli::refusal::explain;
@@ -132,12 +133,7 @@ impl Pages {
         let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         let admin = admin_port::find(None, &self.addresses)?;
         let answer = http_client::get_json(&admin, &format!("/values?keyspace={}&key={key}", self.keyspace))?;
-        for value in values {
-            let digest = value_digest(&value.bytes);
-            if let Some(known) = answer.list("values").iter().find(|known| known.text("digest") == digest) {
-                value.expires_at = known["expires_at"].as_u64();
-            }
-        }
+        assign_expiry_times(values, answer.list("values"));
         Ok(())
     }
 
@@ -151,5 +147,47 @@ impl Pages {
             Some(words) => Failure { message: format!("refused: {words}"), ..failure },
             None => failure,
         })
+    }
+}
+
+/// Gives each of `values` the expiry time of one entry of `listed` with the same bytes. `values` all have the earliest
+/// expiry time on entry.
+fn assign_expiry_times(values: &mut [ExpiringValue], listed: &[Value]) {
+    let (mut listed, earliest) = (listed.iter().collect::<Vec<_>>(), values.first().and_then(|value| value.expires_at));
+    let mut last_equal = None;
+    for index in 0..values.len() {
+        let digest = value_digest(&values[index].bytes);
+        if let Some(found) = listed.iter().position(|known| known.text("digest") == digest) {
+            values[index].expires_at = listed.remove(found)["expires_at"].as_u64();
+        }
+        if values[..index].contains(&values[index]) {
+            last_equal = Some(index);
+        }
+    }
+    // A node of version 0.2.0 lists equal values with the latest of their times.
+    if let Some(index) = last_equal.filter(|_| values.iter().all(|value| value.expires_at != earliest)) {
+        values[index].expires_at = earliest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn equal_siblings_keep_their_own_expiry_times() {
+        let assigned = |times: [Option<u64>; 2]| {
+            let mut values = vec![ExpiringValue { bytes: "a".into(), expires_at: Some(5) }; 2];
+            assign_expiry_times(
+                &mut values,
+                &times.map(|at| json!({ "digest": value_digest(b"a"), "expires_at": at })),
+            );
+            [values[0].expires_at, values[1].expires_at]
+        };
+        assert_eq!(assigned([Some(9), Some(5)]), [Some(9), Some(5)]);
+        assert_eq!(assigned([Some(5), Some(5)]), [Some(5), Some(5)]);
+        assert_eq!(assigned([None, None]), [None, Some(5)], "as a node of version 0.2.0 lists them");
     }
 }
