@@ -292,8 +292,15 @@ pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
 /// The pause after the first failed attempt of an import or export. It grows by this much with each further attempt.
 pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
-/// Maximum size of one input row of an import, in bytes. It fits the largest object, with space for JSON escapes.
-pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// Maximum size of an input row that an import keeps in memory, in bytes. It fits the largest value with JSON escapes.
+pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The same limit for a row with siblings, or of which only one field is stored. It fits the largest object with JSON
+/// escapes.
+pub(crate) const IMPORT_LONG_ROW_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// Maximum number of cells in a row of a table. It is four times the limit of spreadsheets.
+pub(crate) const IMPORT_COLUMNS_MAX: usize = 65_536;
+/// Maximum number of rows from which an import detects the dialect of a table.
+pub(crate) const IMPORT_SAMPLE_ROWS: usize = 1000;
 /// Bytes at the beginning of a file in which an import looks for its format and header.
 pub(crate) const IMPORT_HEAD_BYTES: usize = 256 * 1024;
 /// Maximum number of leading rows of a CSV or TSV file that an import searches for the header.
@@ -309,6 +316,9 @@ pub(crate) const REDIS_SERVER_WITHIN: Duration = Duration::from_secs(30);
 /// The number of keys that an import requests from a Redis server per `SCAN`. The Redis server handles no other command
 /// during a `SCAN`.
 pub(crate) const REDIS_SCAN_COUNT: usize = 1000;
+/// Maximum number of `HSCAN` commands in one pipeline of an import. The Redis server buffers all their replies, each of
+/// about 256 KiB.
+pub(crate) const REDIS_HASH_SCANS_AT_ONCE: usize = 256;
 /// Keys per response to the key browser on the admin web page.
 pub(crate) const PAGE_KEYS: u16 = 50;
 /// Maximum value bytes per response to the key browser on the admin web page, divided among the key's siblings.

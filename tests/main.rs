@@ -52,6 +52,7 @@ mod scripts;
 mod settings;
 mod support;
 mod transfer;
+mod transfer_redis;
 mod tutorial;
 mod update_and_lock;
 mod watch;

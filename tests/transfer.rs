@@ -35,8 +35,8 @@ fn an_export_is_imported_unchanged_with_siblings_bytes_and_expiry_times() {
     shell.run("rondo keyspace create from --policy siblings && rondo keyspace create to --policy siblings --ttl 1m");
     let (client, from, hour) = (cluster.connect(), Options::new().keyspace("from"), Duration::from_secs(3600));
     let large = (0..12).map(|key| Operation::put(format!("large{key}"), vec![0xff; 1 << 20]));
-    let cart =
-        [("a", Some(hour)), ("b", None), ("c", Some(2 * hour))].map(|(it, ttl)| Operation::put("cart", it).ttl(ttl));
+    let cart = [("a", Some(hour)), ("b", None), ("b", Some(3 * hour)), ("c", Some(2 * hour))]
+        .map(|(it, ttl)| Operation::put("cart", it).ttl(ttl));
     for put in large.chain(cart).chain([Operation::put(&b"\xff\0"[..], ""), Operation::put("gone", "x")]) {
         client.batch(vec![put], &from).remove(0).expect("stored");
     }
@@ -47,7 +47,7 @@ fn an_export_is_imported_unchanged_with_siblings_bytes_and_expiry_times() {
         let mut records = records_of(&shell.run(&format!("rondo export {keyspace}")));
         let now = std::time::UNIX_EPOCH.elapsed().expect("it is later").as_millis() as f64;
         let cart = records[0]["siblings"].as_array_mut().expect("the cart is first");
-        cart.sort_by_key(|sibling| sibling["value"].to_string());
+        cart.sort_by_key(|sibling| (sibling["value"].to_string(), sibling["expires_at"].as_u64()));
         for at in cart.iter_mut().filter_map(|sibling| sibling.get_mut("expires_at")) {
             *at = json!(((at.as_f64().expect("a time") - now) / 3.6e6).round() as u64);
         }
@@ -56,10 +56,10 @@ fn an_export_is_imported_unchanged_with_siblings_bytes_and_expiry_times() {
     let copied = hours_left("to");
     assert_eq!(
         copied[0]["siblings"],
-        json!([{ "value": "a", "expires_at": 1 }, { "value": "b" }, { "value": "c", "expires_at": 2 }])
+        json!([{ "value": "a", "expires_at": 1 }, { "value": "b" }, { "value": "b", "expires_at": 3 }, { "value": "c", "expires_at": 2 }])
     );
     assert!(copied == hours_left("from"));
-    shell.expect("rondo export from --prefix car | rondo import -", 2, "line 1: the record has 3 siblings");
+    shell.expect("rondo export from --prefix car | rondo import -", 2, "line 1: the record has 4 siblings");
     shell.expect("rondo export from --prefix large --dry-run", 0, "12 keys");
     shell.expect("rondo export nowhere", 3, "there are: carts, default, from, to");
 }
@@ -77,6 +77,9 @@ fn each_row_is_stored_or_set_aside_and_the_last_duplicate_wins() {
     assert_eq!(shell.run("rondo get p:k7; rondo get p:k8; rondo get p:k9"), "lastla\"st009");
     let rejects = records_of(&shell.run("cat rows.csv.rejected.jsonl; test ! -e rows.csv.progress"));
     assert_eq!((&rejects[0]["row"], &rejects[1]["line"], rejects.len()), (&json!("short"), &json!(5006), 2));
+    shell.expect("rondo import rows.csv", 2, "was renamed to rows.csv.rejected.jsonl.1");
+    shell.expect("echo a | rondo import - --no-header --key 1 --prefix $(printf %5000s x | tr ' ' x) --rejects rows.csv.rejected.jsonl", 2, "");
+    assert_eq!(shell.run("cat rows.csv.rejected.jsonl* | wc -l"), "5\n", "no import overwrites another's rejects");
     shell.expect("rondo import rows.csv --rejects ./rows.csv", 2, "same file as the input");
     for input in ["'[{\"op\":\"get\"}]'", "key,value"] {
         shell.expect(&format!("echo {input} | rondo batch -"), 2, "one object per line");
@@ -97,6 +100,7 @@ fn an_import_that_is_killed_continues_only_with_the_same_input() {
     std::fs::write(directory.join("rows"), format!("{rows}k0,again\n")).expect("written");
     std::fs::write(directory.join("other"), rows.replace("k1,", "x1,")).expect("written");
     shell.expect("rondo import - --resume < other", 2, "the input differs");
+    shell.expect("sed 's/^k1,0/k10,/' rows | rondo import - --resume", 2, "the input differs");
     shell.expect("rondo import - --resume --prefix p < rows", 2, "other options");
     shell.expect("rondo put k1 later && rondo import - --resume < rows", 0, "1 repeated an earlier key");
     assert_eq!(shell.run("rondo get k0; rondo get k1; rondo keys default --all | grep -c ."), "againlater30000\n");
@@ -112,6 +116,35 @@ fn an_export_that_runs_out_of_space_continues_without_gap_or_repetition() {
     shell.expect("rondo export --to out.jsonl --resume", 0, "20,000 keys");
     assert_eq!(shell.run("ls out.*"), "out.jsonl\n");
     assert!(records_of(&shell.run("cat out.jsonl")) == records_of(&shell.run("rondo export")));
+}
+
+#[test]
+fn the_flags_for_formats_expiry_and_levels_take_effect() {
+    let (_cluster, shell) = one_node();
+    let said = shell.run(
+        "printf 'a:\\374\\n' > t; rondo import --from t --no-header --delimiter : --encoding latin1 --ttl 1h --w all",
+    );
+    assert!(said.contains("the delimiter ':', no header"), "{said}");
+    shell.run(r#"echo '[{"k":"b","v":1}]' | rondo import - --format json --key k --value v"#);
+    shell.expect("echo k,v | rondo import - --format jsonl --key k", 2, "expected a JSON object");
+    shell.expect("rondo import t --only-node", 2, "only to a Redis server");
+    let records = records_of(&shell.run("rondo export --keyspace default --prefix 61 --prefix-hex --r all --to -"));
+    assert!(records.len() == 1 && records[0]["value"] == "ü" && records[0]["expires_at"].is_u64(), "{records:?}");
+    shell.expect("rondo export --dry-run --json", 0, r#""keys":2"#);
+}
+
+#[test]
+#[ignore = "second tier: reads 135 MiB"]
+fn an_overlong_row_is_rejected_within_bounded_memory() {
+    let (_cluster, shell) = one_node();
+    for (before, after, flags) in [
+        (r"key,value\na,", r"\nb,1", ""),
+        (r#"{"key":"a","value":""#, r#""}\n{"key":"b","value":"1"}"#, ""),
+        (r#"{"k":"a","v":""#, r#""}\n{"k":"b","v":"1"}"#, "--key k --value v"),
+    ] {
+        let input = format!("printf '{before}'; head -c 45M /dev/zero | tr '\\0' x; printf '{after}'");
+        shell.expect(&format!("({input}) | prlimit --data={} rondo import - {flags}", 256 << 20), 2, "1 of 2 records");
+    }
 }
 
 #[test]

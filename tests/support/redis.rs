@@ -20,16 +20,21 @@ impl Drop for Program {
 pub fn start_redis(cluster: &TestCluster) -> Option<(Program, SocketAddr)> {
     let node = cluster.nodes()[0].redis;
     let server = SocketAddr::new(node.ip(), node.port() + 1);
+    Some((start_redis_with(cluster, server, &[])?, server))
+}
+
+/// Starts a `redis-server` at `server` with further flags, in the cluster's directory. `None` if it is not installed.
+pub fn start_redis_with(cluster: &TestCluster, server: SocketAddr, flags: &[&str]) -> Option<Program> {
     let (host, port) = (server.ip().to_string(), server.port().to_string());
     let mut redis = Command::new("redis-server");
-    redis.args(["--bind", &host, "--port", &port, "--save", "", "--appendonly", "no"]);
+    redis.args(["--bind", &host, "--port", &port, "--save", "", "--appendonly", "no"]).args(flags);
     let Ok(redis) = redis.current_dir(cluster.directory.path()).stdout(Stdio::null()).spawn() else {
         skip("the comparison with a Redis: there is no redis-server");
         return None;
     };
     let redis = Program(redis);
     assert!(eventually(|| TcpStream::connect(server).is_ok()));
-    Some((redis, server))
+    Some(redis)
 }
 
 /// Sends `lines` and `QUIT`, and returns all replies.

@@ -56,6 +56,13 @@ impl Destination {
         }
     }
 
+    pub(super) fn redis_server(&mut self) -> Option<&mut RedisServer> {
+        match &mut self.place {
+            Place::Redis(server) => Some(server),
+            Place::StandardOutput | Place::File { .. } => None,
+        }
+    }
+
     /// True if the export is written to a terminal, where a progress bar would garble the records.
     pub(super) fn is_terminal(&self) -> bool {
         matches!(self.place, Place::StandardOutput) && io::stdout().is_terminal()

@@ -19,6 +19,7 @@ use rondo_protocol::key_list::KeyCursor;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::redis_server::STARTING_AGAIN;
 use super::target::{ReadLevel, Target};
 use super::text::{key_bytes, key_text};
 use super::transfer::{ProgressFile, bad_input, find_keyspace};
@@ -77,6 +78,8 @@ struct Progress {
     keys: u64,
     /// The number of keys that the destination Redis server could not store.
     rejected: u64,
+    /// The process id of the destination Redis server. Another process may lack the keys that were written.
+    server: Option<String>,
 }
 
 pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
@@ -95,6 +98,14 @@ pub(crate) fn export(arguments: &ExportArguments) -> Outcome {
         }
         Some(_) | None => Progress::default(),
     };
+    if let Some(server) = destination.redis_server() {
+        let server = server.process_id()?;
+        if !progress.cursor.is_empty() && (server.is_none() || server != progress.server) {
+            eprint_line(STARTING_AGAIN);
+            progress = Progress::default();
+        }
+        progress.server = server;
+    }
     file.iter().filter(|_| !arguments.resume).for_each(ProgressFile::remove);
     let cursor = if progress.cursor.is_empty() { Ok(KeyCursor::START) } else { progress.cursor.parse() };
     let pages = Pages::new(client, &keyspace, prefix, arguments);

@@ -5,9 +5,10 @@ use flume::{Receiver, Sender};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::input::too_long;
 use crate::cli::transfer::Record;
 use crate::cli::{Exit, Failure};
-use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS};
+use crate::limits::{IMPORT_ROW_BYTES_MAX, TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS};
 
 /// One item of an import's input: a row of a file, or a key of a Redis server.
 #[derive(PartialEq, Eq, Debug)]
@@ -28,7 +29,7 @@ pub(super) enum Origin {
 pub(super) struct Reject {
     pub(super) reason: String,
     /// The text of the rejected item: the raw input row, or the parsed record in the format of `rondo export`. Empty if
-    /// the item could not be read.
+    /// the item could not be read, or is longer than [`IMPORT_ROW_BYTES_MAX`].
     pub(super) row: Vec<u8>,
 }
 
@@ -46,6 +47,18 @@ pub(super) struct Position {
     pub(super) cursor: u64,
     /// A hash of the records read so far. A resumed import uses it to detect that the input file has changed.
     digest: u64,
+    /// A hash of what `digest` leaves out: lengths, expiry times and rejected rows. Version 0.2.0 did not save it.
+    details: Option<u64>,
+    /// The Redis server that has issued `cursor`.
+    pub(super) scan: Option<Scan>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Scan {
+    /// Identifies the processes of all servers of the source.
+    pub(super) identity: Option<u64>,
+    /// The index of the server among them.
+    pub(super) server: usize,
 }
 
 /// Collects the items that an import reads, and passes them in chunks to the thread that stores them. The chunk
@@ -56,22 +69,30 @@ pub(super) struct Sink {
     bytes: usize,
     count: u64,
     digest: Xxh3,
+    details: Xxh3,
     /// The cursor at which reading the input can resume. `None` if the input is not seekable; the number of items read
     /// then serves as the position.
-    cursor: Option<u64>,
+    cursor: Option<(u64, Scan)>,
     chunks: Sender<Chunk>,
+}
+
+impl Position {
+    /// True if a file has had the same content up to this position as up to `saved`.
+    pub(super) fn matches(self, saved: Position) -> bool {
+        self == Position { details: saved.details.or(self.details), ..saved }
+    }
 }
 
 impl Reject {
     pub(super) fn new(reason: impl Into<String>, row: &[u8]) -> Reject {
-        Reject { reason: reason.into(), row: row.to_vec() }
+        Reject { reason: reason.into(), row: if row.len() <= IMPORT_ROW_BYTES_MAX { row.to_vec() } else { Vec::new() } }
     }
 
     pub(super) fn of_record(reason: impl Into<String>, record: &Record) -> Reject {
         let mut row = Vec::new();
         record.write_line(&mut row).expect("writing to memory cannot fail");
         row.pop();
-        Reject { reason: reason.into(), row }
+        Reject::new(reason, &row)
     }
 }
 
@@ -79,20 +100,40 @@ impl Sink {
     /// Creates a sink that prepends `prefix` to every key, and the receiver of its chunks.
     pub(super) fn new(prefix: &str) -> (Sink, Receiver<Chunk>) {
         let ((chunks, receiver), prefix) = (flume::bounded(1), Bytes::copy_from_slice(prefix.as_bytes()));
-        (Sink { prefix, items: Vec::new(), bytes: 0, count: 0, digest: Xxh3::new(), cursor: None, chunks }, receiver)
+        let (digest, details) = (Xxh3::new(), Xxh3::new());
+        (Sink { prefix, items: Vec::new(), bytes: 0, count: 0, digest, details, cursor: None, chunks }, receiver)
+    }
+
+    /// Creates a sink that never waits for its receiver.
+    #[cfg(test)]
+    pub(super) fn unbounded() -> (Sink, Receiver<Chunk>) {
+        let (chunks, receiver) = flume::unbounded();
+        (Sink { chunks, ..Sink::new("").0 }, receiver)
     }
 
     pub(super) fn push(&mut self, origin: Origin, mut content: Result<Record, Reject>) -> Result<(), Failure> {
+        // No object is that large. The record must not wait in a chunk, and be copied for the file of rejected rows.
+        if content.as_ref().is_ok_and(|record| IMPORT_ROW_BYTES_MAX < record.bytes()) {
+            content = Err(Reject::new(too_long(IMPORT_ROW_BYTES_MAX), &[]));
+        }
         match &mut content {
             Ok(record) => {
                 if !self.prefix.is_empty() {
                     record.key = [&self.prefix[..], &record.key].concat().into();
                 }
                 self.digest.update(&record.key);
-                record.values.iter().for_each(|value| self.digest.update(&value.bytes));
+                for value in &record.values {
+                    self.digest.update(&value.bytes);
+                    let details =
+                        [record.key.len() as u64, value.bytes.len() as u64, value.expires_at.unwrap_or(u64::MAX)];
+                    self.details.update(details.map(u64::to_le_bytes).as_flattened());
+                }
                 self.bytes += record.bytes();
             }
-            Err(reject) => self.bytes += reject.row.len(),
+            Err(reject) => {
+                self.details.update(&reject.row);
+                self.bytes += reject.row.len();
+            }
         }
         self.count += 1;
         self.items.push(Item { origin, content });
@@ -102,8 +143,8 @@ impl Sink {
 
     /// Sets the cursor at which an interrupted import resumes. Reading the input from `cursor` must yield every item
     /// that has not been passed to this sink yet.
-    pub(super) fn set_cursor(&mut self, cursor: u64) {
-        self.cursor = Some(cursor);
+    pub(super) fn set_cursor(&mut self, cursor: u64, scan: Scan) {
+        self.cursor = Some((cursor, scan));
     }
 
     /// Sends the collected input items as one chunk to the thread that stores them. Fails if the import has stopped.
@@ -112,7 +153,8 @@ impl Sink {
             return Ok(());
         }
         self.bytes = 0;
-        let position = Position { cursor: self.cursor.unwrap_or(self.count), digest: self.digest.digest() };
+        let ((cursor, scan), details) = (self.cursor.unzip(), Some(self.details.digest()));
+        let position = Position { cursor: cursor.unwrap_or(self.count), digest: self.digest.digest(), details, scan };
         let chunk = Chunk { items: core::mem::take(&mut self.items), position };
         self.chunks.send(chunk).map_err(|_| Failure::new(Exit::Failed, "the import has stopped"))
     }

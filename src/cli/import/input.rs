@@ -13,11 +13,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 use rondo_command_line::TextReader;
 
 use super::chunks::Sink;
-use super::{json, table};
+use super::json;
+use super::table::{self, Escapes};
 use crate::cli::Failure;
 use crate::cli::lines::open;
 use crate::cli::transfer::bad_input;
-use crate::limits::IMPORT_HEAD_BYTES;
+use crate::limits::{IMPORT_HEAD_BYTES, IMPORT_LONG_ROW_BYTES_MAX, IMPORT_ROW_BYTES_MAX};
 
 pub(super) type Text = Box<dyn Read + Send>;
 
@@ -44,9 +45,9 @@ pub(super) struct FileFlags {
     /// The format [default: detected]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
-    /// The character between columns, or `tab` [default: comma, semicolon, tab or |, as in the header]
+    /// The character between columns, `tab` or `space` [default: comma, semicolon, tab or |, as the rows show]
     #[arg(long, value_name = "CHARACTER", value_parser = parse_delimiter)]
-    pub(super) delimiter: Option<u8>,
+    delimiter: Option<u8>,
     /// The table has no header: its columns are named 1, 2, …
     #[arg(long)]
     pub(super) no_header: bool,
@@ -56,13 +57,44 @@ pub(super) struct FileFlags {
     /// The encoding, such as windows-1252 [default: UTF-8 or UTF-16]
     #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
     encoding: Option<&'static Encoding>,
+    #[command(flatten)]
+    pub(super) table: TableFlags,
+}
+
+/// The flags that decide between two readings of a table.
+#[derive(clap::Args, Clone, PartialEq, Eq, Default, Debug)]
+pub(super) struct TableFlags {
+    /// Quotation marks around a cell of the table are quoting [default: detected]
+    #[arg(long, conflicts_with = "no_quotes")]
+    pub(super) quotes: bool,
+    /// The meaning of backslashes in the table [default: none, if the rows leave no doubt]
+    #[arg(long, value_name = "KIND")]
+    pub(super) escapes: Option<Escapes>,
+    /// What to do with spaces around the cells of the table [default: trim if the header has them too]
+    #[arg(long, value_name = "ACTION")]
+    pub(super) spaces: Option<Spaces>,
+    /// The line of the table's header; the lines above it are skipped [default: detected]
+    #[arg(long, value_name = "NUMBER", conflicts_with = "no_header", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) header_line: Option<u64>,
+    /// The header has no cell for the first column, which is named 1
+    #[arg(long, conflicts_with = "no_header")]
+    pub(super) row_names: bool,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Spaces {
+    /// They are part of the cell
+    Keep,
+    /// They are padding
+    Trim,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 enum Format {
-    /// CSV or TSV
-    #[value(alias = "tsv")]
+    /// A table with any delimiter
     Csv,
+    /// A table with tabs
+    Tsv,
     /// One JSON object per line
     #[value(alias = "ndjson")]
     Jsonl,
@@ -76,6 +108,27 @@ pub(super) struct Input {
     /// A copy of the first [`IMPORT_HEAD_BYTES`] bytes of the input, used to detect its format and header.
     head: Vec<u8>,
     text: Text,
+}
+
+impl FileFlags {
+    /// The delimiter that the flags require.
+    pub(super) fn given_delimiter(&self) -> Option<u8> {
+        self.delimiter.or((self.format == Some(Format::Tsv)).then_some(b'\t'))
+    }
+
+    /// The size of the longest row that is kept in memory. Only a row of which a part is stored can be long and valid.
+    pub(super) fn row_bytes_max(&self) -> usize {
+        if self.value.is_some() { IMPORT_LONG_ROW_BYTES_MAX } else { IMPORT_ROW_BYTES_MAX }
+    }
+
+    /// Identifies the flags in a progress file. Progress files of version 0.2.0 do not name the table flags.
+    pub(super) fn describe(&self) -> String {
+        format!("{self:?}").replace(&format!(", table: {:?}", TableFlags::default()), "")
+    }
+
+    fn are_for_tables(&self) -> bool {
+        self.delimiter.is_some() || self.no_header || self.no_quotes || self.table != TableFlags::default()
+    }
 }
 
 impl Input {
@@ -106,7 +159,7 @@ impl Input {
             Some(_) | None => Box::new(TextReader::new(bytes)),
         };
         let (head, text) = peek(text, IMPORT_HEAD_BYTES).map_err(unreadable)?;
-        Ok(Input { name: name.to_owned(), format: flags.format.unwrap_or_else(|| detect(&head)), head, text })
+        Ok(Input { name: name.to_owned(), format: flags.format.unwrap_or_else(|| detect(&head, flags)), head, text })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -122,19 +175,18 @@ impl Input {
 
     /// True if the input is expected to be in the format that `rondo export` writes.
     pub(super) fn is_export(&self, flags: &FileFlags) -> bool {
-        self.format != Format::Csv && flags.key.is_none()
+        matches!(self.format, Format::Json | Format::Jsonl) && flags.key.is_none()
     }
 
     /// Parses the input file, and passes all its rows to `sink`. Returns notes to print in the import's final summary.
     pub(super) fn read(self, flags: &FileFlags, sink: &mut Sink) -> Result<Vec<String>, Failure> {
-        let is_for_tables = flags.delimiter.is_some() || flags.no_header || flags.no_quotes;
         match self.format {
             _ if self.head.len() < IMPORT_HEAD_BYTES && self.head.trim_ascii().is_empty() => {
                 Ok(vec!["the input is empty".to_owned()])
             }
-            Format::Csv => table::read(&self.head, self.text, flags, sink),
-            _ if is_for_tables => Err(bad_input(
-                "--delimiter, --no-header and --no-quotes apply only to tables, but the input looks like JSON; if it \
+            Format::Csv | Format::Tsv => table::read(&self.head, self.text, flags, sink),
+            _ if flags.are_for_tables() => Err(bad_input(
+                "flags such as --delimiter and --no-header apply only to tables, but the input looks like JSON; if it \
                  is a table, add --format csv",
             )),
             Format::Jsonl => json::read_lines(self.text, flags, sink).map(|()| Vec::new()),
@@ -143,10 +195,10 @@ impl Input {
     }
 }
 
-fn detect(head: &[u8]) -> Format {
+fn detect(head: &[u8], flags: &FileFlags) -> Format {
     let mut characters = head.iter().filter(|byte| !byte.is_ascii_whitespace());
     match (characters.next(), characters.next()) {
-        (Some(b'{'), _) => Format::Jsonl,
+        (Some(b'{'), next) if next == Some(&b'"') || !flags.are_for_tables() => Format::Jsonl,
         (Some(b'['), Some(b'{' | b'[' | b']' | b'"')) => Format::Json,
         _ => Format::Csv,
     }
@@ -165,6 +217,11 @@ pub(super) fn text_of(row: &[u8]) -> Result<&str, String> {
         let byte = row[error.valid_up_to()];
         format!("it is not UTF-8 (byte 0x{byte:02x}); specify the encoding, such as --encoding windows-1252")
     })
+}
+
+/// The reason for rejecting a row that was too long to keep in memory.
+pub(super) fn too_long(bytes_max: usize) -> String {
+    format!("the row has more than {bytes_max} bytes; a value must have at most 1048576 bytes")
 }
 
 /// Converts an encoding with one byte for each character to UTF-8.
@@ -190,8 +247,9 @@ impl Read for SingleByte {
 fn parse_delimiter(typed: &str) -> Result<u8, String> {
     match typed.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
+        b"space" => Ok(b' '),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
-        _ => Err("expected one ASCII character, or the word `tab`".to_owned()),
+        _ => Err("expected one ASCII character, `tab` or `space`".to_owned()),
     }
 }
 
@@ -220,17 +278,16 @@ pub(super) mod tests {
     /// each rejected row, or the error that stopped the parsing.
     pub(in crate::cli::import) fn read(bytes: impl Into<Vec<u8>>, flags: &str) -> Result<Vec<String>, String> {
         let Flags { flags } = Flags::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
-        let (mut sink, chunks) = Sink::new("");
+        let (mut sink, chunks) = Sink::unbounded();
         let input = Input::new("file", Box::new(Cursor::new(bytes.into())), &flags).map_err(|it| it.message)?;
-        let reader = std::thread::spawn(move || input.read(&flags, &mut sink).and_then(|_| sink.flush()));
+        input.read(&flags, &mut sink).and_then(|_| sink.flush()).map_err(|failure| failure.message)?;
         let shown = |Item { origin, content }| match (origin, content) {
             (_, Ok(record)) => [&record.key[..], b"=", &record.values[0].bytes].concat(),
             (Origin::Line(line), Err(reject)) => format!("{line}: {}", reject.reason).into_bytes(),
             (Origin::Key(_), Err(_)) => panic!("files have lines"),
         };
-        let items = chunks.iter().flat_map(|chunk| chunk.items).map(shown);
-        let items = items.map(|item| String::from_utf8_lossy(&item).into_owned()).collect();
-        reader.join().expect("no input causes a panic").map(|()| items).map_err(|failure| failure.message)
+        let items = chunks.try_iter().flat_map(|chunk| chunk.items).map(shown);
+        Ok(items.map(|item| String::from_utf8_lossy(&item).into_owned()).collect())
     }
 
     fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -260,6 +317,14 @@ pub(super) mod tests {
         assert!(read(*b"PK\x03\x04....", "").expect_err("a workbook").contains("save it as CSV"));
         let whole = gzip(b"key,value\na,1\n");
         assert!(read(&whole[..whole.len() - 4], "").expect_err("cut off").contains("cannot read"));
+    }
+
+    #[test]
+    fn flags_are_described_as_in_released_progress_files() {
+        let released = "FileFlags { key: None, value: None, format: None, delimiter: None, no_header: false, \
+            no_quotes: false, encoding: None }";
+        assert_eq!(FileFlags::default().describe(), released);
+        assert_ne!(Flags::parse_from(["import", "--quotes"]).flags.describe(), released);
     }
 
     #[test]

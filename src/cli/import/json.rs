@@ -3,24 +3,32 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 
+use rondo_client::BadInput;
 use rondo_command_line::name_odd_character;
+use rondo_protocol::limits::KEY_BYTES_MAX;
 use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::chunks::{Origin, Reject, Sink};
-use super::input::{FileFlags, Text, text_of};
+use super::input::{FileFlags, Text, text_of, too_long};
 use crate::cli::Failure;
-use crate::cli::lines::next_line;
 use crate::cli::transfer::{Record, bad_input, without_position};
-use crate::limits::IMPORT_ROW_BYTES_MAX;
+use crate::limits::{IMPORT_LONG_ROW_BYTES_MAX, IMPORT_ROW_BYTES_MAX};
 
 pub(super) fn read_lines(text: Text, flags: &FileFlags, sink: &mut Sink) -> Result<(), Failure> {
     let (mut text, mut is_first) = (BufReader::with_capacity(64 * 1024, text), true);
     for number in 1.. {
-        let line = next_line(&mut text, IMPORT_ROW_BYTES_MAX);
-        let Some(line) = line.map_err(|error| bad_input(format!("line {number}: {error}")))? else { break };
+        let mut line = Vec::new();
+        let is_kept = read_line(&mut text, flags, &mut line);
+        if !is_kept.map_err(|error| bad_input(format!("line {number}: {error}")))? {
+            sink.push(Origin::Line(number), Err(Reject::new(too_long(line.len() - 1), &[])))?;
+            continue;
+        }
+        if line.is_empty() {
+            break;
+        }
         // Concatenated files can have a byte-order mark at the start of each original file.
         let row = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line).trim_ascii();
         if row.is_empty() {
@@ -32,6 +40,29 @@ pub(super) fn read_lines(text: Text, flags: &FileFlags, sink: &mut Sink) -> Resu
         sink.push(Origin::Line(number), record_of(row, flags))?;
     }
     Ok(())
+}
+
+/// Reads a line with its line end. If it is too long, keeps only one byte more than its limit, and returns false.
+fn read_line(text: &mut impl BufRead, flags: &FileFlags, line: &mut Vec<u8>) -> io::Result<bool> {
+    let mut bytes_max = IMPORT_ROW_BYTES_MAX;
+    while line.len() <= bytes_max && line.last() != Some(&b'\n') {
+        if text.take((bytes_max + 1 - line.len()) as u64).read_until(b'\n', line)? == 0 {
+            return Ok(true);
+        }
+        if bytes_max < line.len() {
+            bytes_max = bytes_max_of(line, flags);
+            // Doubling the capacity would take a third more than the limit.
+            line.reserve_exact(bytes_max + 1 - line.len());
+        }
+    }
+    if line.last() == Some(&b'\n') { Ok(true) } else { text.skip_until(b'\n').map(|_| false) }
+}
+
+/// The limit for the row that begins with `start`. An export's line with siblings holds many values.
+fn bytes_max_of(start: &[u8], flags: &FileFlags) -> usize {
+    // The key comes first, and a byte of it takes at most six bytes of JSON.
+    let has_siblings = || start.windows(10).take(8 * KEY_BYTES_MAX).any(|field| field == b"\"siblings\"");
+    if flags.key.is_none() && has_siblings() { IMPORT_LONG_ROW_BYTES_MAX } else { flags.row_bytes_max() }
 }
 
 pub(super) fn read_array(text: Text, flags: &FileFlags, sink: &mut Sink) -> Result<(), Failure> {
@@ -63,6 +94,9 @@ fn check_first(row: &[u8], flags: &FileFlags) -> Result<(), String> {
 }
 
 fn record_of(row: &[u8], flags: &FileFlags) -> Result<Record, Reject> {
+    if IMPORT_ROW_BYTES_MAX < row.len() && bytes_max_of(row, flags) < row.len() {
+        return Err(Reject::new(too_long(IMPORT_ROW_BYTES_MAX), &[]));
+    }
     let text = text_of(row).map_err(|reason| Reject::new(reason, row))?;
     let record = match &flags.key {
         _ if !text.starts_with('{') => Err("expected a JSON object".to_owned()),
@@ -91,7 +125,14 @@ fn select(object: &str, key: &str, value: Option<&str>) -> Result<Record, String
     let key = Some(field(key)?)
         .filter(is_key)
         .ok_or_else(|| format!("the key field {key:?} must be a non-empty string or a number"))?;
-    Ok(Record::new(bytes_of(key)?, bytes_of(value.map_or(Ok(object), field)?)?))
+    let value = value.map_or(Ok(object), field)?;
+    if IMPORT_ROW_BYTES_MAX < key.len() {
+        return Err(BadInput::Key { bytes: key.len() }.to_string());
+    }
+    if IMPORT_ROW_BYTES_MAX < value.len() {
+        return Err(BadInput::Value { bytes: value.len() }.to_string());
+    }
+    Ok(Record::new(bytes_of(key)?, bytes_of(value)?))
 }
 
 /// Converts JSON to the bytes to store: a string yields its content, and any other JSON is minified.
@@ -122,9 +163,9 @@ struct Counted<'a> {
 
 impl Read for Counted<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if IMPORT_ROW_BYTES_MAX < self.row_bytes.get() {
+        if IMPORT_LONG_ROW_BYTES_MAX < self.row_bytes.get() {
             return Err(io::Error::other(format!(
-                "an element of the JSON array has more than {IMPORT_ROW_BYTES_MAX} bytes"
+                "an element of the JSON array has more than {IMPORT_LONG_ROW_BYTES_MAX} bytes"
             )));
         }
         let count = self.text.read(buffer)?;

@@ -15,6 +15,7 @@ mod chunks;
 mod input;
 mod json;
 mod redis_source;
+mod redis_values;
 mod rejects;
 mod store;
 mod table;
@@ -28,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::redis_server::{RedisServer, is_redis_url};
+use super::redis_server::{STARTING_AGAIN, is_redis_url};
 use super::target::{Target, WriteLevel};
 use super::text::parse_ttl;
 use super::transfer::{ProgressFile, Record, bad_input, find_keyspace};
@@ -36,7 +37,8 @@ use super::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::limits::IMPORT_KEYS_REMEMBERED_MAX;
 use chunks::{Chunk, Item, Origin, Position, Sink};
 use input::{FileFlags, Input};
-use rejects::Rejects;
+use redis_source::RedisSource;
+use rejects::{Rejects, RejectsWritten};
 use store::Store;
 
 pub(super) const HELP: &str = "Examples:
@@ -55,9 +57,12 @@ pub(crate) struct ImportArguments {
     /// A CSV, TSV, JSON or JSON lines file, optionally gzipped; `-` reads standard input
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     file: Option<String>,
-    /// A Redis or Valkey server, `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`; or a file
+    /// A Redis or Valkey server, or any node of a Redis Cluster, `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`; or a file
     #[arg(long, value_name = "URL")]
     from: Option<String>,
+    /// Read only this node of a Redis Cluster, instead of all primaries
+    #[arg(long)]
+    only_node: bool,
     /// The keyspace to import into [default: `default` for a file, `dbN` for Redis database N]
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
@@ -87,7 +92,7 @@ pub(crate) struct ImportArguments {
 
 enum Source {
     File(Input),
-    Redis(Box<RedisServer>),
+    Redis(RedisSource),
 }
 
 /// Record counts for the import summary. Every record that is read counts as stored, expired or rejected.
@@ -106,7 +111,8 @@ struct Tally {
 struct Progress {
     position: Position,
     tally: Tally,
-    rejects_bytes: u64,
+    #[serde(flatten)]
+    rejects: RejectsWritten,
 }
 
 struct Import {
@@ -126,7 +132,7 @@ pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
     let began = Instant::now();
     let name = arguments.file.as_ref().or(arguments.from.as_ref()).map_or("-", String::as_str);
     let bar = bar_of(0, "{spinner} {msg}, {elapsed}");
-    let source = Source::open(name, &arguments.flags, &bar)?;
+    let source = Source::open(name, arguments, &bar)?;
     let (mut import, start) = Import::begin(arguments, &source)?;
     let (sink, chunks) = Sink::new(&arguments.prefix);
     let flags = arguments.flags.clone();
@@ -148,20 +154,24 @@ pub(crate) fn import(arguments: &ImportArguments) -> Outcome {
 }
 
 impl Source {
-    fn open(name: &str, flags: &FileFlags, bar: &ProgressBar) -> Result<Source, Failure> {
+    fn open(name: &str, arguments: &ImportArguments, bar: &ProgressBar) -> Result<Source, Failure> {
+        let ImportArguments { flags, only_node, .. } = arguments;
         if !is_redis_url(name) {
+            if *only_node {
+                return Err(bad_input("--only-node applies only to a Redis server"));
+            }
             return Input::open(name, flags, bar).map(Source::File);
         }
         if *flags != FileFlags::default() {
             return Err(bad_input("--key, --value and the flags for file formats do not apply to a Redis server"));
         }
-        Ok(Source::Redis(Box::new(RedisServer::connect(name)?)))
+        RedisSource::connect(name, *only_node).map(Source::Redis)
     }
 
     /// Reads the import's source, and passes all its items to `sink`. Returns notes to print in the final summary.
     fn read(self, flags: &FileFlags, start: Option<Position>, mut sink: Sink) -> Result<Vec<String>, Failure> {
         match self {
-            Source::Redis(server) => redis_source::read(*server, start.unwrap_or_default().cursor, &mut sink),
+            Source::Redis(redis) => redis.read(start.unwrap_or_default(), &mut sink),
             Source::File(input) => {
                 let notes = input.read(flags, &mut sink);
                 // Flush even if reading failed, so that all rows before the failing line are stored.
@@ -177,8 +187,7 @@ impl Import {
         let ImportArguments { prefix, flags, ttl, dry_run, .. } = arguments;
         let (stem, name, default_keyspace, has_expiry_times) = match source {
             Source::File(input) => (input.stem(), input.name(), "default".to_owned(), input.is_export(flags)),
-            Source::Redis(server) => {
-                let RedisServer { database, name, .. } = &**server;
+            Source::Redis(RedisSource { database, name, .. }) => {
                 (format!("redis-{database}"), name.as_str(), format!("db{database}"), true)
             }
         };
@@ -190,9 +199,10 @@ impl Import {
             ..failure
         };
         let keyspace = find_keyspace(&client, keyspace).map_err(create)?;
-        let job = format!("{:x} {} {name} {prefix:?} {ttl:?} {flags:?}", client.routing().cluster_id(), keyspace.name);
+        let (cluster, flags) = (client.routing().cluster_id(), flags.describe());
+        let job = format!("{cluster:x} {} {name} {prefix:?} {ttl:?} {flags}", keyspace.name);
         let progress = (!dry_run).then(|| ProgressFile::new(format!("{stem}.progress"), job));
-        let saved: Option<Progress> = match &progress {
+        let mut saved: Option<Progress> = match &progress {
             Some(progress) if arguments.resume => progress.load()?,
             Some(progress) if progress.path().exists() => {
                 eprint_line("rondo: starting again at the beginning; --resume would continue the interrupted import");
@@ -201,13 +211,18 @@ impl Import {
             }
             Some(_) | None => None,
         };
-        let Progress { tally, rejects_bytes, .. } = saved.unwrap_or_default();
+        if let Source::Redis(redis) = source
+            && saved.take_if(|saved| !redis.can_resume_at(saved.position)).is_some()
+        {
+            eprint_line(STARTING_AGAIN);
+        }
+        let Progress { tally, rejects: rejects_written, .. } = saved.unwrap_or_default();
         let rejects = arguments.rejects.clone().or_else(|| (!dry_run).then(|| format!("{stem}.rejected.jsonl").into()));
         let ttl = ttl.or(has_expiry_times.then_some(Duration::MAX));
         let start = saved.map(|saved| saved.position);
         let import = Import {
             store: Store::new(client, keyspace, ttl, arguments),
-            rejects: Rejects::new(rejects, rejects_bytes, name)?,
+            rejects: Rejects::new(rejects, rejects_written, name)?,
             tally,
             seen: HashSet::new(),
             progress,
@@ -239,7 +254,7 @@ impl Import {
         tally.rejected += bad.len() as u64;
         self.tally = tally;
         self.rejects.add(bad)?;
-        let progress = Progress { position, tally, rejects_bytes: self.rejects.bytes() };
+        let progress = Progress { position, tally, rejects: self.rejects.written() };
         if let Some(Err(error)) = self.progress.as_ref().map(|file| file.save(progress)) {
             eprint_line(format!(
                 "rondo: cannot save the progress in the current directory, so --resume cannot continue from this \
@@ -255,7 +270,7 @@ impl Import {
         for record in items.iter().filter_map(|item| item.content.as_ref().ok()) {
             self.is_duplicate(record);
         }
-        if position == end {
+        if position.matches(end) {
             self.skip_to = None;
         } else if end.cursor <= position.cursor {
             return Err(changed_input());
