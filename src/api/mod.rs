@@ -48,7 +48,7 @@ pub(crate) use clients::Clients;
 use grpc::{Services, is_for_grpc};
 use incoming::Incoming;
 use problem::Problem;
-pub(crate) use rest::address::percent_decode;
+pub(crate) use rest::address::query_decode;
 pub(crate) use totals::RestTotals;
 
 #[derive(Debug)]
@@ -229,7 +229,7 @@ impl Rest {
             return rest::keys::serve(self, key, head, body).await;
         }
         if let Some(keyspace) = path.strip_prefix("/v1/watch/") {
-            return Box::pin(rest::watch::serve(self, keyspace, head)).await;
+            return Box::pin(rest::watch::serve(self, keyspace, head, body)).await;
         }
         match path {
             "/v1/batch" => rest::batch::serve(self, head, body).await,

@@ -4,7 +4,7 @@ use axum::http::{StatusCode, Uri};
 use rondo_protocol::key_list::KeyCursor;
 
 use crate::admin::{Refusal, refusal};
-use crate::api::percent_decode;
+use crate::api::query_decode;
 
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Query {
@@ -27,9 +27,7 @@ impl Query {
         let mut query = Query::default();
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            // In a query `+` is a space.
-            let value = percent_decode(&value.replace('+', " "));
-            let value = value.ok_or_else(|| {
+            let value = query_decode(value).ok_or_else(|| {
                 bad("invalid query string: a percent sign must be followed by two hexadecimal digits")
             })?;
             match name {

@@ -52,6 +52,41 @@ fn a_long_poll_answers_when_the_key_differs_from_its_tag_or_its_time_is_over() {
 }
 
 #[test]
+fn a_plus_is_a_space_in_a_query_and_itself_in_a_path() {
+    let cluster = TestCluster::start(1, 1);
+    ["a b", "a+b"].into_iter().for_each(|key| cluster.put(key, key));
+    for (query, key) in [("key=a+b", "a b"), ("prefix=a+", "a b"), ("key=a%2Bb", "a+b")] {
+        let event = next_event(&mut open(&cluster, &format!("default?{query}"), "").1, "key");
+        assert!(event["values"].to_string().contains(key), "{query}: {event}");
+    }
+    let mut http = Http::connect(cluster.nodes()[0].http);
+    assert!(http.ask("GET /v1/kv/default?prefix=a+", "", b"").json()["keys"].to_string().contains("a b"));
+    assert_eq!(http.ask("GET /v1/kv/default/a+b", "", b"").body, b"a+b");
+}
+
+#[test]
+fn a_watch_takes_the_most_keys_in_its_query_or_as_a_form() {
+    let cluster = TestCluster::start(1, 2);
+    let form =
+        |count: usize, padding: &str| (0..count).map(|key| format!("key={key:04}{padding}&")).collect::<String>();
+    let post = |form: String, kind: &str| {
+        let (mut http, bytes) = (Http::connect(cluster.nodes()[0].http), form.len());
+        let headers = format!("host: localhost\r\ncontent-type: application/{kind}\r\ncontent-length: {bytes}\r\n");
+        http.send(format!("POST /v1/watch/default HTTP/1.0\r\n{headers}\r\n{form}").as_bytes());
+        (http.answer(true).status, http)
+    };
+    let longest = form(1024, &"%ff".repeat(252));
+    for (status, mut http) in
+        [open(&cluster, &format!("default?{}", form(1024, "")), ""), post(longest, "x-www-form-urlencoded")]
+    {
+        let keys: std::collections::HashSet<_> =
+            (0..1024).map(|_| next_event(&mut http, "key")["key"].to_string()).collect();
+        assert_eq!((status, keys.len()), (200, 1024));
+    }
+    assert_eq!([post(form(1025, ""), "x-www-form-urlencoded").0, post(form(1, ""), "json").0], [400, 415]);
+}
+
+#[test]
 fn long_polls_that_return_at_once_leave_no_requests_at_the_replicas() {
     let cluster = TestCluster::start(1, 1);
     let (mut http, admin) = (Http::connect(cluster.nodes()[0].http), cluster.nodes()[0].admin);

@@ -1,6 +1,7 @@
 //! Parses the request line: keyspace and key from the path, options from the query.
 //!
-//! The key is everything after the keyspace. `%XX` encodes any byte, and `/` needs no encoding.
+//! The key is everything after the keyspace. `%XX` encodes any byte, and `/` needs no encoding. In the query, but not in
+//! the path, `+` is a space.
 
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ impl Parameters {
             if seen.contains(&name) {
                 return Err(wrong("this parameter may appear only once"));
             }
-            let value = percent_decode(value).and_then(|value| String::from_utf8(value).ok());
+            let value = query_decode(value).and_then(|value| String::from_utf8(value).ok());
             let value = value.ok_or_else(|| wrong("the value is not valid percent-encoded UTF-8"))?;
             match name {
                 "r" => parameters.read = Some(value.parse().map_err(wrong)?),
@@ -102,8 +103,13 @@ impl Parameters {
     }
 }
 
+/// Decodes a value of a query or form. `None` if a percent sign is not followed by two hexadecimal digits.
+pub(crate) fn query_decode(text: &str) -> Option<Vec<u8>> {
+    percent_decode(&text.replace('+', " "))
+}
+
 /// Decodes percent-encoding. `None` if a percent sign is not followed by two hexadecimal digits.
-pub(crate) fn percent_decode(text: &str) -> Option<Vec<u8>> {
+fn percent_decode(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);

@@ -8,7 +8,7 @@ use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::KEY_PAGE_KEYS_MAX;
 use serde_json::{Value, json};
 
-use super::address::{Parameters, percent_decode};
+use super::address::{Parameters, query_decode};
 use super::keys::text_or_base64;
 use crate::api::execution::Execution;
 use crate::api::outgoing::{body_of, exact};
@@ -56,7 +56,7 @@ fn parse(query: &str) -> Result<(KeysWanted, String), Problem> {
         seen.push(name);
         wanted = match name {
             "prefix" => {
-                let prefix = percent_decode(value);
+                let prefix = query_decode(value);
                 wanted.prefix(prefix.ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"))?)
             }
             "count" => {

@@ -1,4 +1,4 @@
-//! Watches over REST: server-sent events at `GET /v1/watch/{keyspace}`, and long polling of a single key.
+//! Watches over REST: server-sent events at `/v1/watch/{keyspace}`, and long polling of a single key.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,28 +11,39 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_lite::StreamExt;
 use rondo_client::FeedWanted;
+use rondo_protocol::limits::WATCH_KEYS_MAX;
 use serde_json::json;
 
-use super::address::{parse_path, percent_decode};
+use super::address::{parse_path, query_decode};
 use super::keys::{found_json, json_size, text_or_base64};
 use super::tags::Tags;
+use crate::api::incoming::Incoming;
 use crate::api::outgoing::exact;
 use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
 use crate::api::{Problem, Rest, other_method};
 use crate::cli::text::parse_part;
+use crate::limits::REST_WATCH_FORM_BYTES_MAX;
 
 const EVENT_STREAM: &str = "text/event-stream";
+const FORM: &str = "application/x-www-form-urlencoded";
 
-pub(in crate::api) async fn serve(rest: &Arc<Rest>, path: &str, head: &Parts) -> Result<Response, Problem> {
+pub(in crate::api) async fn serve(
+    rest: &Arc<Rest>,
+    path: &str,
+    head: &Parts,
+    body: &mut Incoming,
+) -> Result<Response, Problem> {
     let (keyspace, None) = parse_path(path)? else {
         return Err(Problem::bad_request(
             "specify the keys in the query: /v1/watch/KEYSPACE?key=KEY or ?prefix=PREFIX",
         ));
     };
-    if head.method != Method::GET {
-        return other_method(&head.method, "GET");
-    }
-    let followed = parse(head.uri.query().unwrap_or_default(), &head.headers)?;
+    let query = head.uri.query().unwrap_or_default();
+    let followed = match head.method {
+        Method::GET => parse(query, &head.headers)?,
+        Method::POST => parse(&format!("{query}&{}", read_form(rest, head, body).await?), &head.headers)?,
+        _ => return other_method(&head.method, "GET, POST"),
+    };
     let begun = async {
         let mut subscription = Subscription::begin(rest, head, &keyspace, followed).await?;
         Ok::<_, Problem>((subscription.next().await?, subscription))
@@ -79,15 +90,30 @@ pub(super) async fn await_change(
     tokio::time::timeout(wait, changed).await.unwrap_or(Ok(()))
 }
 
+/// Reads parameters from the body, which has space for more keys than a URL.
+async fn read_form(rest: &Rest, head: &Parts, body: &mut Incoming) -> Result<String, Problem> {
+    let kind = head.headers.get(header::CONTENT_TYPE).map(|kind| kind.as_bytes().to_ascii_lowercase());
+    if kind.is_some_and(|kind| !kind.starts_with(FORM.as_bytes())) {
+        let detail = format!("send the parameters as {FORM}: key=a&key=b");
+        return Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail));
+    }
+    let received = body.read(rest, head, REST_WATCH_FORM_BYTES_MAX).await?;
+    let form = str::from_utf8(received.as_ref().trim_ascii_end());
+    form.map(str::to_owned).map_err(|_| Problem::bad_request("the body is not text; write other bytes as %XX"))
+}
+
 fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
     let (mut keys, mut wanted, mut seen) = (Vec::new(), FeedWanted::new(), Vec::new());
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let wrong = |remedy: &str| Problem::bad_request(format!("the parameter {name:?}: {remedy}"));
-        let value = percent_decode(value).ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"))?;
+        let value = query_decode(value).ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"))?;
         let text = || String::from_utf8_lossy(&value);
         wanted = match name {
             "key" => {
+                if keys.len() == WATCH_KEYS_MAX {
+                    return Err(wrong("a watch has at most 1024 keys"));
+                }
                 keys.push(Bytes::from(value));
                 continue;
             }
@@ -155,6 +181,7 @@ mod tests {
     fn a_query_selects_keys_or_a_feed() {
         let parsed = |query| parse(query, &HeaderMap::new());
         assert_eq!(parsed("key=a&key=%00").expect("valid"), Followed::Keys(vec!["a".into(), "\0".into()]));
+        assert_eq!(parsed("key=a+b%2B").expect("valid"), Followed::Keys(vec!["a b+".into()]));
         assert_eq!(parsed("").expect("valid"), Followed::Feed(FeedWanted::new()));
         let wanted = FeedWanted::new().prefix("a:").part(1, 4).from_now(true);
         assert_eq!(parsed("prefix=a%3A&part=1%2F4&from=now&cursor=").expect("valid"), Followed::Feed(wanted));
