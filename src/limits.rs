@@ -284,6 +284,15 @@ pub(crate) const S3_FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const S3_RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts. Some servers accept only one write to a name in each second.
 pub(crate) const S3_RETRY_PAUSE_MAX: Duration = Duration::from_millis(1500);
+/// How often `rondo lock` checks that its command is running and that it holds the lock.
+pub(crate) const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the command of `rondo lock` may run after the lock is lost. Another client can acquire the lock half a second
+/// later at the earliest.
+pub(crate) const LOCK_LOST_GRACE: Duration = Duration::from_millis(400);
+/// How long `rondo lock` waits for killed processes to disappear. One that waits for a device can take any time.
+pub(crate) const LOCK_KILLED_WITHIN: Duration = Duration::from_secs(5);
+/// How long a waiting `rondo lock` tries to leave the lock's queue after a stop signal.
+pub(crate) const LOCK_LEFT_WITHIN: Duration = Duration::from_secs(2);
 /// Maximum number of keys in one chunk of an import or export. The keys of a chunk are processed concurrently. Even
 /// when split among several shards, a chunk is large enough to fill a request frame for each.
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;

@@ -1,6 +1,6 @@
 //! Delivers termination signals (SIGTERM, SIGINT, SIGHUP) as messages on a channel.
 
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::consts::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
 use crate::cli::{Exit, Failure};
@@ -45,8 +45,27 @@ pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Fa
 
 /// The signals that ask this process to stop. If SIGHUP was ignored at startup, as under `nohup`, it stays ignored.
 pub(crate) fn termination_signals() -> &'static [i32] {
-    let is_ignored = std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores(&status, SIGHUP));
-    if is_ignored { &[SIGTERM, SIGINT] } else { &[SIGTERM, SIGINT, SIGHUP] }
+    if is_ignored(SIGHUP) { &[SIGTERM, SIGINT] } else { &[SIGTERM, SIGINT, SIGHUP] }
+}
+
+/// The signals with which users and programs end a command. Those that were ignored at startup stay ignored.
+pub(crate) fn stop_signals() -> impl Iterator<Item = i32> {
+    let others = [SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM].into_iter().filter(|signal| !is_ignored(*signal));
+    termination_signals().iter().copied().chain(others)
+}
+
+/// Ends this process as `signal` does without a handler, so that a shell sees the cause.
+pub(crate) fn die_of(signal: i32) -> ! {
+    // Process 1 cannot be killed by its own signal.
+    if std::process::id() != 1 {
+        let _ = signal_hook::low_level::emulate_default_handler(signal);
+    }
+    signal_hook::low_level::exit(128 + signal)
+}
+
+/// True if this process ignores `signal`.
+fn is_ignored(signal: i32) -> bool {
+    std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores(&status, signal))
 }
 
 /// True if `status`, the text of `/proc/self/status`, lists `signal` as ignored.

@@ -5,8 +5,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use rondo_client::blocking::Client;
-use rondo_client::{Bytes, Changed, Options};
+use rondo_client::lock::FENCE_KEY;
+use rondo_client::{Bytes, Changed, KeysWanted, Options};
 
+use crate::support::shell::Shell;
 use crate::support::{REGISTERS, TestCluster, eventually};
 
 const WRITERS: usize = 6;
@@ -99,4 +101,126 @@ fn a_lease_is_renewed_until_the_lock_is_taken_away_or_the_cluster_is_gone() {
     cluster.node(0).kill();
     assert!(eventually(|| !lock.is_held()));
     cluster.node(0).restart();
+}
+
+/// The keys of the keyspace `registers` that begin with `prefix`.
+fn count_keys(client: &Client, prefix: &str) -> usize {
+    let (mut wanted, mut count) = (Some(KeysWanted::new().prefix(prefix)), 0);
+    while let Some(page) = wanted.take() {
+        let found = client.keys(&page, &within("registers")).expect("a page");
+        (count, wanted) = (count + found.keys.len(), found.next.map(|next| page.cursor(next)));
+    }
+    count
+}
+
+fn last_waiter(client: &Client) -> Option<Bytes> {
+    client.get("rondo:queue:job", &within("registers")).expect("an answer").value().cloned()
+}
+
+#[test]
+fn fencing_numbers_rise_whatever_happens_to_their_counter() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let (client, shell, registers) = (cluster.connect(), Shell::beside(&cluster), within("registers"));
+    let draw = || client.lock("job", LEASE, &registers).expect("it is acquired").fence();
+    let counter = || shell.run("rondo get rondo:fence --keyspace registers").parse::<u64>().expect("a number");
+    let mut fences = vec![draw()];
+    shell.run("rondo export registers --to saved");
+    fences.push(draw());
+    shell.run("rondo import saved --keyspace registers");
+    assert_eq!(counter(), fences[1], "a client of version 0.2.0 adds 1 to the counter");
+    for change in ["put rondo:fence 1", "delete rondo:fence"] {
+        shell.run(&format!("rondo {change} --keyspace registers"));
+        fences.push(draw());
+    }
+    assert!(fences.is_sorted_by(|one, next| one < next) && fences[3] < 1 << 53, "{fences:?}");
+    client.put(FENCE_KEY, (2 * fences[3]).to_string(), &registers).expect("stored");
+    assert_eq!(draw(), 2 * fences[3] + 1, "a counter that is ahead of the clock counts on");
+}
+
+#[test]
+fn waiters_get_the_lock_in_their_order_although_some_give_up() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let (client, order, registers) = (&cluster.connect(), &Mutex::new(Vec::new()), &within("registers"));
+    let holder = client.lock("job", LEASE, registers).expect("it is acquired");
+    let (patience, until_impatient) = flume::bounded::<()>(0);
+    std::thread::scope(|scope| {
+        let mut impatient = Vec::new();
+        for waiter in 0..9 {
+            let (last, until_impatient) = (last_waiter(client), until_impatient.clone());
+            let stop = async move {
+                let _ = until_impatient.recv_async().await;
+                if waiter % 3 != 1 {
+                    core::future::pending().await
+                }
+            };
+            let thread = scope.spawn(move || {
+                let lock = client.lock_until("job", LEASE, stop, registers).expect("an answer");
+                order.lock().expect("no panic").extend(lock.as_ref().map(|_| waiter));
+            });
+            impatient.extend((waiter % 3 == 1).then_some(thread));
+            assert!(eventually(|| last_waiter(client) != last));
+        }
+        drop(patience);
+        impatient.into_iter().for_each(|thread| thread.join().expect("no panic"));
+        assert_eq!(count_keys(client, "rondo:waiter:"), 6);
+        drop(holder);
+        let _again = client.lock("job", LEASE, registers).expect("it is acquired");
+        order.lock().expect("no panic").push(9);
+    });
+    assert_eq!(*order.lock().expect("no panic"), [0, 2, 3, 5, 6, 8, 9]);
+    assert!(eventually(|| count_keys(client, "") == 1), "only the counter remains");
+}
+
+#[test]
+fn the_cost_of_a_turn_does_not_grow_with_the_number_of_waiters() {
+    const WAITERS: usize = 100;
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let (client, turns) = (cluster.connect(), Mutex::new(0));
+    let (began, holder) = (std::time::Instant::now(), client.lock("job", LEASE, &within("registers")));
+    let work = || {
+        let _lock = client.lock("job", LEASE, &within("registers")).expect("no waiter gets an error");
+        *turns.try_lock().expect("no other holder is here") += 1;
+    };
+    std::thread::scope(|scope| {
+        (0..WAITERS).for_each(|_| drop(scope.spawn(work)));
+        assert!(eventually(|| count_keys(&client, "rondo:waiter:") == WAITERS));
+        drop(holder);
+    });
+    // Each renewal of a waiter's key costs its successor a read. If each release woke all waiters, there were 5,000.
+    let reads = crate::support::metric(cluster.nodes()[0].admin, "rondo_watch_gets_total");
+    assert!(reads < WAITERS as f64 * (8.0 + began.elapsed().as_secs_f64()), "{reads}");
+    assert_eq!(turns.into_inner().expect("no panic"), WAITERS);
+}
+
+#[test]
+fn a_cancelled_waiter_holds_nothing() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let registers = within("registers");
+    runtime.block_on(async {
+        let client = rondo_client::Client::connect(&cluster.addresses()).await.expect("connected");
+        // The lease outlasts the test, so a lock that is left behind blocks the next round.
+        let acquire = || client.lock("job", Duration::from_secs(86_400), &registers);
+        for millis in 0..20 {
+            let holder = if millis % 2 == 0 { Some(acquire().await.expect("it is acquired")) } else { None };
+            drop((tokio::time::timeout(Duration::from_millis(millis), acquire()).await, holder));
+        }
+        assert!(acquire().await.expect("it is acquired").release().await.expect("an answer"));
+    });
+}
+
+#[test]
+fn a_waiter_outlasts_a_restart_of_the_cluster() {
+    let mut cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let (client, hasty) = (cluster.connect(), within("registers").timeout(Duration::from_millis(500)));
+    let holder = client.lock("job", 20 * LEASE, &within("registers")).expect("it is acquired");
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| client.lock("job", LEASE, &hasty));
+        assert!(eventually(|| last_waiter(&client).is_some()));
+        cluster.node(0).kill();
+        (0..4).for_each(|_| assert!(client.get("job", &hasty).is_err()));
+        cluster.node(0).restart();
+        assert!(eventually(|| client.get("job", &hasty).is_ok()) && holder.release().expect("an answer"));
+        assert!(waiter.join().expect("no panic").expect("it has kept waiting").is_held());
+    });
 }

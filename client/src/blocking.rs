@@ -231,6 +231,22 @@ impl Client {
         Ok(lock.map(|lock| Lock { fence: lock.fence(), lock: Some(lock), driver: Arc::clone(&self.driver) }))
     }
 
+    /// Acquires a lock, and waits until `stop` completes; see [`crate::Client::lock_until`]. The client's background
+    /// thread polls `stop`, which may be the receiving end of a channel.
+    ///
+    /// # Errors
+    /// The errors of the async method.
+    pub fn lock_until(
+        &self,
+        name: impl AsRef<[u8]>,
+        lease: Duration,
+        stop: impl Future<Output = ()> + Send + 'static,
+        options: &Options,
+    ) -> Result<Option<Lock>, Error> {
+        let lock = self.driver.handle.block_on(self.client.lock_until(name, lease, stop, options))?;
+        Ok(lock.map(|lock| self.wrap(lock)))
+    }
+
     /// Acquires a lock, and waits for as long as another client holds it; see [`crate::Client::lock`].
     ///
     /// # Errors
@@ -345,6 +361,11 @@ impl Lock {
     /// renewed or the lock's key was changed.
     pub fn is_held(&self) -> bool {
         self.lock.as_ref().is_some_and(crate::Lock::is_held)
+    }
+
+    /// Returns how long the lock stays held if no further renewal succeeds. It is zero once the lock is lost.
+    pub fn time_left(&self) -> Duration {
+        self.lock.as_ref().map_or(Duration::ZERO, crate::Lock::time_left)
     }
 
     /// Releases the lock. Returns false if the lock had already been lost.

@@ -96,5 +96,11 @@ pub const LOCK_BACKOFF_FIRST: Duration = Duration::from_millis(10);
 /// Maximum backoff between attempts to acquire a lock. A client that polls therefore notices a released lock within
 /// this time.
 pub const LOCK_BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// The TTL of a waiter's entry in the queue of a lock. A waiter that dies delays those behind it by at most this long.
+pub const LOCK_WAITER_TTL: Duration = Duration::from_secs(5);
+/// How often a waiter renews its entry. One renewal can fail before [`LOCK_WAITER_TTL`] ends.
+pub const LOCK_WAITER_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+/// The TTL of the key that names the last waiter of a lock. It removes the key if that waiter dies.
+pub const LOCK_QUEUE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 const _: () = assert!(rondo_protocol::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);

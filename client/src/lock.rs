@@ -1,14 +1,20 @@
 //! A distributed lock with an automatically renewed lease and a fencing token.
 //!
 //! The lock is a register (a key with atomic conditional writes). Its value names the holder, and its TTL is the lease.
-//! Acquiring it takes three atomic writes:
+//! Acquiring it takes three steps:
 //!
 //! 1. Put the holder's name if the register is absent.
-//! 2. Add 1 to the keyspace's counter, [`FENCE_KEY`]. The sum is the fencing token.
+//! 2. Raise the keyspace's counter, [`FENCE_KEY`]. Its new value is the fencing token.
 //! 3. Renew the lease if the register still has the holder's name.
 //!
 //! Step 3 proves that the client held the lock throughout step 2. Without it, a client could pause after step 1, lose
 //! its lease, and then get a higher token than the next holder.
+//!
+//! Waiting clients form a queue, and take the lock in their order of arrival.
+
+mod fence;
+mod queue;
+mod waiter;
 
 use core::time::Duration;
 use std::hash::{BuildHasher, RandomState};
@@ -18,18 +24,17 @@ use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::request::{Action, Condition};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::client::{Client, wrong_kind};
+use crate::client::Client;
 use crate::error::Error;
-use crate::limits::{LEASE_MARGIN, LEASE_MAX, LEASE_MIN, LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX, RENEWAL_RETRY_AFTER};
+use crate::limits::{LEASE_MARGIN, LEASE_MAX, LEASE_MIN, RENEWAL_RETRY_AFTER};
 use crate::options::Options;
 use crate::outcome::Context;
 use crate::race::Race;
-use crate::retry::Backoff;
-use crate::watch::{Watch, WatchEvent};
+use waiter::Waiter;
 
-/// The key of the counter from which all locks of a keyspace draw their fencing numbers. Do not delete it.
+/// The key of the counter from which all locks of a keyspace draw their fencing numbers.
 pub const FENCE_KEY: &str = "rondo:fence";
 
 /// A lock that this process has acquired. A background task renews it until it is released or dropped.
@@ -58,8 +63,9 @@ struct Lease {
 }
 
 impl Client {
-    /// Acquires the lock `name` in a keyspace of registers, and waits for as long as another client holds it. It
-    /// watches the lock meanwhile, and does not poll.
+    /// Acquires the lock `name` in a keyspace of registers, and waits for as long as another client holds it. Waiting
+    /// clients get the lock in their order of arrival, and do not poll. The wait continues through failures of nodes.
+    /// If the future is dropped, the client leaves the queue and holds nothing.
     ///
     /// If this process ends without releasing the lock, it expires after `lease`, which is from 2 s to one day.
     ///
@@ -78,8 +84,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the lease is out of bounds, or the keyspace has no registers or limits TTLs. Otherwise see
-    /// [`Error`]. After an error this process does not hold the lock, but others may have to wait for one lease.
+    /// [`Error::Rejected`] if the lease is out of bounds, or the keyspace has no registers or limits TTLs. A retryable
+    /// error is returned only if the first requests keep failing for one `lease`. Otherwise see [`Error`]. After an
+    /// error this process does not hold the lock, but others may have to wait for one lease.
     pub async fn lock(&self, name: impl AsRef<[u8]>, lease: Duration, options: &Options) -> Result<Lock, Error> {
         loop {
             if let Some(lock) = self.lock_within(name.as_ref(), lease, Duration::MAX, options).await? {
@@ -99,21 +106,31 @@ impl Client {
         wait: Duration,
         options: &Options,
     ) -> Result<Option<Lock>, Error> {
-        let (name, began) = (name.as_ref(), Instant::now());
-        let (mut watch, mut backoff) =
-            (self.watch([name], options), Backoff::new(LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX));
-        loop {
-            let (lock, left) = (self.try_lock(name, lease, options).await?, wait.saturating_sub(began.elapsed()));
-            if lock.is_some()
-                || left.is_zero()
-                || timeout(left, until_free(&mut watch, name, &mut backoff)).await.is_err()
-            {
-                return Ok(lock);
+        let end = sleep(wait);
+        let stop = async move {
+            if !wait.is_zero() {
+                end.await;
             }
-        }
+        };
+        self.lock_until(name, lease, stop, options).await
     }
 
-    /// Like [`Client::lock`], but returns `None` if another client holds the lock.
+    /// Like [`Client::lock`], but stops waiting when `stop` completes. It then tries once more, out of turn, and returns
+    /// `None` if another client holds the lock.
+    ///
+    /// # Errors
+    /// As [`Client::lock`], or the error of the last attempt.
+    pub async fn lock_until(
+        &self,
+        name: impl AsRef<[u8]>,
+        lease: Duration,
+        stop: impl Future<Output = ()> + Send + 'static,
+        options: &Options,
+    ) -> Result<Option<Lock>, Error> {
+        Waiter::acquire(Lease::new(self, name.as_ref(), lease, options).await?, stop).await
+    }
+
+    /// Like [`Client::lock`], but returns `None` if another client holds the lock. It takes a free lock out of turn.
     ///
     /// # Errors
     /// As [`Client::lock`].
@@ -123,30 +140,13 @@ impl Client {
         lease: Duration,
         options: &Options,
     ) -> Result<Option<Lock>, Error> {
-        let lease = Lease::new(self, name.as_ref(), lease, options).await?;
-        // Acquire in a separate task, so that if the caller is cancelled, the lock is released instead of left to
-        // expire.
-        tokio::spawn(lease.acquire()).await.unwrap_or(Err(Error::NotSent))
-    }
-}
-
-/// Waits until the lock `name` may be free, by watching its key. If the watch fails, sleeps for one backoff delay
-/// instead. For example, nodes of version 0.1.0 do not support watches.
-async fn until_free(watch: &mut Watch, name: &[u8], backoff: &mut Backoff) {
-    // Force a fresh read. Another client may have acquired and released the lock since the last event. The watch would
-    // then see no change, and would never report that the lock is free.
-    watch.repeat(name);
-    loop {
-        match watch.next().await {
-            Ok(WatchEvent::Key { get, .. }) if !get.is_found() => return,
-            Ok(_) => {}
-            Err(_) => return sleep(backoff.next_delay()).await,
-        }
+        self.lock_until(name, lease, async {}, options).await
     }
 }
 
 impl Lock {
-    /// Returns the fencing token, which is greater than the token of every earlier holder of this lock.
+    /// Returns the fencing token, which is greater than the token of every earlier holder of this lock. It is at
+    /// least the cluster's time in microseconds since 1970, so it also rises across a restore.
     pub fn fence(&self) -> u64 {
         self.fence
     }
@@ -155,6 +155,12 @@ impl Lock {
     /// renewed or the lock's key was changed.
     pub fn is_held(&self) -> bool {
         self.valid_until.has_changed().is_ok() && Instant::now() < *self.valid_until.borrow()
+    }
+
+    /// Returns how long the lock stays held if no further renewal succeeds. It is zero once the lock is lost.
+    pub fn time_left(&self) -> Duration {
+        let left = self.valid_until.borrow().saturating_duration_since(Instant::now());
+        if self.is_held() { left } else { Duration::ZERO }
     }
 
     /// Returns a future that completes when the lock is lost. As a safety margin, it completes one second before
@@ -200,35 +206,20 @@ impl Lease {
         let (process, now) = (std::process::id(), Instant::now());
         let holder = format!("pid {process} {:016x}", RandomState::new().hash_one((process, now))).into();
         let options = options.clone().context(Context::default()).ttl(duration);
+        let options = options.max_staleness(Duration::ZERO).watched(false);
         Ok(Lease { client: client.clone(), key: Bytes::copy_from_slice(name), holder, duration, options })
     }
 
-    async fn acquire(self) -> Result<Option<Lock>, Error> {
-        if !self.change(Condition::Absent, Action::Put(self.holder.clone())).await? {
-            return Ok(None);
-        }
-        let fence = self.draw_fence().await?;
-        let Some(until) = self.renew().await? else { return Ok(None) };
+    /// Starts to renew a lease that is held until `until`.
+    fn into_lock(self, fence: u64, until: Instant) -> Lock {
         let ((sender, valid_until), (releases_when_dropped, released)) = (watch::channel(until), oneshot::channel());
         let renewal = tokio::spawn(self.hold(sender, released));
-        Ok(Some(Lock { fence, valid_until, releases_when_dropped, renewal }))
+        Lock { fence, valid_until, releases_when_dropped, renewal }
     }
 
     async fn change(&self, condition: Condition, action: Action) -> Result<bool, Error> {
         let ttl = matches!(action, Action::Put(_)).then_some(self.duration);
         Ok(self.client.change(&self.key, condition, action, &self.options.clone().ttl(ttl)).await?.is_made)
-    }
-
-    async fn draw_fence(&self) -> Result<u64, Error> {
-        let options = self.options.clone().ttl(Duration::MAX);
-        let sum = self.client.change(FENCE_KEY, Condition::Always, Action::Add(1), &options).await?;
-        if !sum.is_made {
-            return Err(Error::unsuitable_keyspace(
-                &options.keyspace,
-                "cannot take the lock: the fencing token counter (key `rondo:fence`) is not a number",
-            ));
-        }
-        sum.value.and_then(|digits| str::from_utf8(&digits).ok()?.parse().ok()).ok_or_else(wrong_kind)
     }
 
     /// Renews the lease. Returns the time until which the lock is certainly held, or `None` if the lock is lost.

@@ -164,9 +164,12 @@ enum Command {
     /// Hold a lock while a command runs
     #[command(after_help = lock::HELP)]
     Lock(lock::LockArguments),
+    /// End the processes of a command if `rondo lock` is killed
+    #[command(hide = true)]
+    LockGuard(lock::GuardArguments),
     /// Run a command on behalf of `rondo lock`
     #[command(hide = true)]
-    LockExec(lock::ExecArguments),
+    LockExec(lock::GuardArguments),
     /// Run many operations, reading and writing JSON lines
     #[command(after_help = BATCH_HELP)]
     Batch(batch::BatchArguments),
@@ -272,6 +275,7 @@ fn perform(command: Command) -> Outcome {
         Command::Delete(arguments) => data::delete(arguments),
         Command::Watch(arguments) => watch::watch(&arguments),
         Command::Lock(arguments) => lock::lock(&arguments),
+        Command::LockGuard(arguments) => lock::guard(&arguments),
         Command::LockExec(arguments) => lock::exec(&arguments),
         Command::Batch(arguments) => batch::batch(arguments),
         Command::Import(arguments) => import::import(&arguments),

@@ -5,6 +5,7 @@
 //! Without them these tests are skipped.
 
 mod closed;
+mod lock;
 mod store;
 mod watch;
 

@@ -2,14 +2,19 @@
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::TcpStream;
-use std::process::{Child, ChildStdout};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::account::patient;
-use crate::support::{REGISTERS, TestCluster, end_of, eventually, metric, send, spawn};
+use crate::support::redis::Program;
+use crate::support::shell::Shell;
+use crate::support::{REGISTERS, TestCluster, end_of, eventually, metric, send, skip, spawn};
+
+/// Starts workers in another process group, in another session, and as an orphan. They keep standard output open.
+const DETACHED: &str = "timeout 600 sleep 600 & setsid sleep 600 & (setsid sleep 600 &);";
 
 fn start(cluster: &TestCluster, arguments: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
     let mut child = spawn(&[&arguments[..1], &["--addr", &cluster.addresses().join(",")], &arguments[1..]].concat());
@@ -64,22 +69,23 @@ fn the_command_prints_states_and_resumes_from_its_cursor_file() {
 fn a_lock_runs_one_command_at_a_time_and_its_waiter_does_not_poll() {
     let cluster = TestCluster::start_with(1, 1, REGISTERS);
     let count = |name| metric(cluster.nodes()[0].admin, name);
+    let began = std::time::Instant::now();
     let script = "echo $RONDO_FENCE; read line; exit 7";
     let (mut first, mut lines) = start(&cluster, &["lock", "job", "--lease", "1h", "--", "sh", "-c", script]);
-    assert_eq!(next_line(&mut lines), "1");
+    let fence: u64 = next_line(&mut lines).parse().expect("a number");
     let (mut second, mut lines) = start(&cluster, &["lock", "job", "--", "sh", "-c", "echo $RONDO_FENCE"]);
     assert!(eventually(|| 1.0 <= count("rondo_watch_gets_total")));
 
     let (mut third, _) = start(&cluster, &["lock", "job", "--wait", "2s", "--", "true"]);
     assert_eq!(end_of(&mut third).and_then(|status| status.code()), Some(3));
     assert!(
-        count("rondo_requests_total") <= 9.0,
-        "three changes of the holder, and a change and two reads of each waiter"
+        count("rondo_requests_total") <= 24.0 + 2.0 * began.elapsed().as_secs_f64(),
+        "the holder acquires the lock; each waiter joins the queue, and renews its entry every two seconds"
     );
 
     drop(first.stdin.take());
     assert_eq!(end_of(&mut first).and_then(|status| status.code()), Some(7));
-    assert_eq!(next_line(&mut lines), "2");
+    assert!(fence < next_line(&mut lines).parse().expect("a number"));
     assert!(end_of(&mut second).is_some_and(|status| status.success()));
     let (mut missing, _) = start(&cluster, &["lock", "job", "--", "/no/such/program"]);
     assert_eq!(end_of(&mut missing).and_then(|status| status.code()), Some(127));
@@ -88,16 +94,18 @@ fn a_lock_runs_one_command_at_a_time_and_its_waiter_does_not_poll() {
 #[test]
 fn the_command_ends_when_its_lock_is_lost_or_its_holder_is_killed() {
     let cluster = TestCluster::start_with(1, 1, REGISTERS);
-    let stubborn = "trap '' TERM; echo started; sleep 600; echo late";
+    let stubborn = &format!("trap '' TERM; {DETACHED} echo started; sleep 600; echo late");
     let (mut holder, mut lines) = start(&cluster, &["lock", "job", "--lease", "4s", "--", "sh", "-c", stubborn]);
     assert_eq!(next_line(&mut lines), "started");
     assert!(cluster.rondo(&["delete", "job", "--keyspace", "registers"]).status.success());
     assert_eq!(end_of(&mut holder).and_then(|status| status.code()), Some(75));
     assert!(lines.next().is_none(), "no process of the command has the pipe");
 
-    for (signal, code) in [(Signal::TERM, Some(143)), (Signal::KILL, None)] {
-        let (mut holder, mut lines) =
-            start(&cluster, &["lock", "job", "--", "sh", "-c", "echo started; exec sleep 600"]);
+    let script = format!("{DETACHED} echo started; exec sleep 600");
+    for (signal, code) in
+        [(Signal::TERM, Some(143)), (Signal::USR2, Some(143)), (Signal::USR1, Some(143)), (Signal::KILL, None)]
+    {
+        let (mut holder, mut lines) = start(&cluster, &["lock", "job", "--", "sh", "-c", &script]);
         assert_eq!(next_line(&mut lines), "started");
         send(holder.id(), signal);
         assert_eq!((end_of(&mut holder).map(|status| status.code()), lines.next().is_none()), (Some(code), true));
@@ -122,6 +130,64 @@ fn no_process_of_a_command_outlives_its_lock_after_signals() {
         assert!(end_of(&mut holder).is_some_and(|status| !status.success()));
         assert!(lines.all(|line| line.expect("text") == "signalled"), "the pipe is closed");
     }
+}
+
+#[test]
+fn a_command_gets_its_time_to_stop_and_no_more() {
+    let mut cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let script = "trap 'sleep 0.6; echo tidy; sleep 600' TERM; echo started; sleep 600 & wait";
+    let arguments = |lease| ["lock", "job", "--lease", lease, "--kill-after", "2500ms", "--", "sh", "-c", script];
+    let (mut refused, _) = start(&cluster, &arguments("7s"));
+    assert_eq!(end_of(&mut refused).and_then(|status| status.code()), Some(2));
+    for code in [137, 75] {
+        let (mut holder, mut lines) = start(&cluster, &arguments("8s"));
+        assert_eq!(next_line(&mut lines), "started");
+        if code == 75 {
+            cluster.node(0).kill()
+        } else {
+            send(holder.id(), Signal::TERM)
+        }
+        assert_eq!(next_line(&mut lines), "tidy");
+        assert_eq!((end_of(&mut holder).and_then(|status| status.code()), lines.next().is_none()), (Some(code), true));
+    }
+    cluster.node(0).restart();
+}
+
+#[test]
+fn signals_end_a_waiter_and_a_holder_that_is_process_one() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let (shell, client) = (Shell::beside(&cluster), cluster.connect());
+    if shell.try_run("unshare --pid --fork true").0 != 0 {
+        return skip("rondo lock as process 1: this user cannot create a PID namespace");
+    }
+    let start_as_first = || {
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--pid", "--kill-child", env!("CARGO_BIN_EXE_rondo"), "lock", "job", "--addr"]);
+        unshare.args([&cluster.addresses()[0], "--", "sh", "-c", &format!("{DETACHED} echo started; sleep 600")]);
+        Program(unshare.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("it starts"))
+    };
+    let stop = |Program(unshare): &mut Program, signal| {
+        let first = shell.run(&format!("cat /proc/{0}/task/{0}/children", unshare.id()));
+        send(first.trim().parse().expect("one child"), signal);
+        end_of(unshare).and_then(|status| status.code())
+    };
+    let is_present = |key| client.get(key, &patient().keyspace("registers")).expect("an answer").is_found();
+    let mut holder = start_as_first();
+    assert_eq!(next_line(&mut BufReader::new(holder.0.stdout.take().expect("piped")).lines()), "started");
+    let mut waiter = start_as_first();
+    assert!(eventually(|| is_present("rondo:queue:job")));
+    assert_eq!(stop(&mut waiter, Signal::INT), Some(130));
+    assert_eq!(stop(&mut holder, Signal::USR2), Some(143));
+    assert!(!is_present("job") && !is_present("rondo:queue:job"));
+}
+
+#[test]
+fn a_lock_leaves_alone_what_its_command_has_not_started_or_has_left_on_purpose() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let shell = Shell::beside(&cluster);
+    let background = "sleep 600 > /dev/null 2>&1 & echo $! > pid";
+    shell.run(&format!("rondo lock job -- sh -c '{background}' && kill $(cat pid)"));
+    shell.run(&format!("({background}; exec rondo lock job -- sh -c 'kill -9 $$'); test $? = 137 && kill $(cat pid)"));
 }
 
 #[test]
