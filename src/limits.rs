@@ -170,6 +170,8 @@ pub(crate) const API_FEED_SHARD_BYTES: usize = 40 * 1024;
 pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of the form that starts a REST watch, in bytes. It fits the largest list of keys, fully percent-encoded.
 pub(crate) const REST_WATCH_FORM_BYTES_MAX: usize = 800 * 1024;
+/// How long `rondo watch` waits after a stop signal until the reader of its output has taken the current line.
+pub(crate) const WATCH_LINE_TAKEN_WITHIN: Duration = Duration::from_secs(10);
 /// The longest wait of a long poll.
 pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Maximum size of a gRPC request that starts a watch, in bytes. It fits the largest allowed list of keys, including

@@ -37,6 +37,7 @@ pub(crate) mod top;
 mod transfer;
 mod users;
 mod watch;
+mod whole_lines;
 
 use std::io::Write;
 use std::path::PathBuf;

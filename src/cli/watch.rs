@@ -16,6 +16,7 @@ use super::refusal::explain;
 use super::target::Target;
 use super::text::{key_bytes, parse_part};
 use super::transfer::bad_input;
+use super::whole_lines::WholeLines;
 use super::{Exit, Failure, Outcome, eprint_line};
 
 pub(super) const HELP: &str = r#"Examples:
@@ -72,16 +73,21 @@ pub(crate) struct WatchArguments {
 
 pub(crate) fn watch(arguments: &WatchArguments) -> Outcome {
     let options = Options::new().keyspace(&arguments.keyspace).timeout(arguments.target.timeout);
-    if arguments.keys.is_empty() { follow_feed(arguments, &options) } else { follow_keys(arguments, &options) }
+    let out = WholeLines::open()?;
+    if arguments.keys.is_empty() {
+        follow_feed(arguments, &options, &out)
+    } else {
+        follow_keys(arguments, &options, &out)
+    }
 }
 
-fn follow_keys(arguments: &WatchArguments, options: &Options) -> Outcome {
+fn follow_keys(arguments: &WatchArguments, options: &Options, out: &WholeLines) -> Outcome {
     let keys = arguments.keys.iter().map(|key| key_bytes(key, arguments.key_hex)).collect::<Result<Vec<_>, _>>()?;
     let client = arguments.target.connect()?;
     let mut watch = client.watch(keys, options);
     loop {
         match watch.next() {
-            Ok(WatchEvent::Key { key, get }) => print(&key_json(&key, &get))?,
+            Ok(WatchEvent::Key { key, get }) => out.print(&key_json(&key, &get))?,
             Ok(WatchEvent::Current { .. }) if arguments.once => return Ok(Exit::Done),
             Ok(_) => {}
             Err(error) => report(&error, arguments, &client)?,
@@ -89,7 +95,7 @@ fn follow_keys(arguments: &WatchArguments, options: &Options) -> Outcome {
     }
 }
 
-fn follow_feed(arguments: &WatchArguments, options: &Options) -> Outcome {
+fn follow_feed(arguments: &WatchArguments, options: &Options, out: &WholeLines) -> Outcome {
     let prefix = key_bytes(arguments.prefix.as_deref().unwrap_or_default(), arguments.key_hex)?;
     let (file, (index, count)) = (arguments.cursor_file.as_deref(), arguments.part.unwrap_or((0, 1)));
     let wanted = FeedWanted::new().prefix(prefix).part(index, count).from_now(arguments.from_now);
@@ -103,10 +109,10 @@ fn follow_feed(arguments: &WatchArguments, options: &Options) -> Outcome {
             None => feed.next().map(Some),
         };
         match event {
-            Ok(Some(FeedEvent::Key { key, get })) => print(&key_json(&key, &get))?,
-            Ok(Some(FeedEvent::Reset)) => print(&json!({ "event": "reset" }))?,
+            Ok(Some(FeedEvent::Key { key, get })) => out.print(&key_json(&key, &get))?,
+            Ok(Some(FeedEvent::Reset)) => out.print(&json!({ "event": "reset" }))?,
             Ok(Some(FeedEvent::Loaded { cursor })) => {
-                print(&json!({ "event": "loaded" }))?;
+                out.print(&json!({ "event": "loaded" }))?;
                 (unsaved, save_at) = (Some(cursor), began);
             }
             Ok(Some(FeedEvent::Progress { cursor, current })) => {
@@ -132,12 +138,6 @@ fn key_json(key: &[u8], get: &Get) -> Value {
     let mut object = get_json(key, get);
     object["event"] = "key".into();
     object
-}
-
-/// Prints one JSON line of `rondo watch`. Standard output is line-buffered, so the line is flushed immediately. A saved
-/// resume cursor is therefore never ahead of the printed changes.
-fn print(line: &Value) -> io::Result<()> {
-    writeln!(io::stdout().lock(), "{line}")
 }
 
 /// Handles an error of `rondo watch`. A retryable error is only printed, and the watch continues. Any other error is

@@ -1,6 +1,6 @@
 //! `rondo watch` and `rondo lock`, and the client's features that rest on watches.
 
-use std::io::{BufRead, BufReader, Lines, Write};
+use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
@@ -188,6 +188,37 @@ fn a_lock_leaves_alone_what_its_command_has_not_started_or_has_left_on_purpose()
     let background = "sleep 600 > /dev/null 2>&1 & echo $! > pid";
     shell.run(&format!("rondo lock job -- sh -c '{background}' && kill $(cat pid)"));
     shell.run(&format!("({background}; exec rondo lock job -- sh -c 'kill -9 $$'); test $? = 137 && kill $(cat pid)"));
+}
+
+#[test]
+fn the_output_of_a_watch_is_whole_lines_however_it_ends() {
+    let cluster = TestCluster::start(1, 1);
+    let (shell, value) = (Shell::beside(&cluster), "x".repeat(100_000));
+    ["a", "b", "c"].into_iter().for_each(|key| cluster.put(key, &value));
+    let is_whole = |text: &str| text.ends_with('\n') && text.lines().all(|line| summary(line).ends_with(&value));
+    // The line is longer than the pipe, so the signal arrives within it.
+    let (mut watch, mut first) = (spawn(&["watch", "a", "b", "c", "--addr", &cluster.addresses()[0]]), [0]);
+    watch.stdout.as_mut().expect("piped").read_exact(&mut first).expect("a line begins");
+    send(watch.id(), Signal::TERM);
+    let output = watch.wait_with_output().expect("it ends");
+    assert!(!output.status.success() && is_whole(&format!("{{{}", String::from_utf8_lossy(&output.stdout))));
+
+    shell.expect("prlimit --fsize=150000 rondo watch a b c > out", 70, "cannot write");
+    assert!(is_whole(&shell.run("cat out")));
+    shell.expect("truncate --size=-9 out; rondo watch a --once >> out", 0, "incomplete last line");
+    assert!(is_whole(&shell.run("cat out")));
+    assert!(shell.run("printf note > out; rondo watch a --once >> out; cat out").starts_with("note\n{"));
+}
+
+#[test]
+fn the_flags_of_a_watch_select_its_keys() {
+    let cluster = TestCluster::start(1, 1);
+    let shell = Shell::beside(&cluster);
+    (0..9).for_each(|key| cluster.put(&format!("a{key}"), "value"));
+    let count = |command: &str| shell.run(command).matches(r#""event":"key""#).count();
+    assert_eq!(count("rondo watch --all --part 0/2 --once; rondo watch --all --part 1/2 --once"), 9);
+    assert_eq!(count("rondo watch --prefix 6131 --key-hex --once"), 1);
+    assert!(!shell.run("rondo watch --all --from-now --once").contains("reset"));
 }
 
 #[test]
