@@ -1,0 +1,3 @@
+module rondo.example/rondo.git/client/go
+
+go 1.23

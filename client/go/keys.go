@@ -1,0 +1,69 @@
+package rondo
+
+import (
+	"context"
+	"iter"
+)
+
+// Keys yields the keys that begin with prefix, in no particular order. A key that exists throughout the listing is
+// yielded exactly once. The nodes read all keys of the keyspace. The [Timeout] applies to each page, and an error ends
+// the sequence.
+func (k *Keyspace) Keys(ctx context.Context, prefix string, options ...Option) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for cursor := uint64(0); ; {
+			c := k.begin(ctx, options)
+			keys, next, err := c.page(ctx, prefix, cursor)
+			if err != nil {
+				yield("", err)
+				return
+			}
+			for _, key := range keys {
+				if !yield(key, nil) {
+					return
+				}
+			}
+			if cursor = next; cursor == 0 {
+				return
+			}
+		}
+	}
+}
+
+func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []string, next uint64, err *Error) {
+	if err := c.checkPrefix(prefix); err != nil {
+		return nil, 0, err
+	}
+	body := append(append(c.appendTo(nil, opKeys, false), byte(len(c.keyspace))), c.keyspace...)
+	body = appendSized(le.AppendUint16(le.AppendUint64(body, cursor), pageKeys), prefix)
+	c.client.budget.calls.Add(1)
+	var r reply
+	for attempt := 1; ; attempt++ {
+		// A cursor is the top 63 bits of a token.
+		to := c.client.aimAt(cursor<<1, preference{failedAt: r.peer()})
+		r = c.client.exchange(ctx, request{opKeys, body, c.deadline, batchItemsMax}, to)
+		if err = r.refusal(); err != nil {
+			delay, again := c.client.retryAfter(ctx, err, true, attempt, c.deadline)
+			if again && c.client.sleep(ctx, delay) {
+				continue
+			}
+			return nil, 0, err
+		}
+		d := decoder{rest: r.body}
+		c.client.noticeEpoch(d.receipt().Epoch, r.conn.peer)
+		next = d.u64()
+		for range d.count(4) {
+			keys = append(keys, string(d.sized()))
+		}
+		if !d.complete() {
+			return nil, 0, r.invalid()
+		}
+		return keys, next, nil
+	}
+}
+
+func (c *call) checkPrefix(prefix string) *Error {
+	if len(prefix) > keyBytesMax {
+		return failure(ErrBadInput, "a prefix must have at most %d bytes, this one has %d", keyBytesMax, len(prefix))
+	}
+	return c.check(c.keyspace)
+}

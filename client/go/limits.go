@@ -1,0 +1,122 @@
+package rondo
+
+import "time"
+
+// Limits of the protocol.
+const (
+	frameBodyBytesMax = 8 << 20
+	keyspaceBytesMax  = 64
+	keyBytesMax       = 4096
+	valueBytesMax     = 1 << 20
+	contextBytesMax   = 16448
+	userBytesMax      = 64
+	passwordBytesMax  = 256
+	batchItemsMax     = 1024
+	replicasMax       = 16
+	watchKeysMax      = 1024
+	watchKeysBytesMax = 256 << 10
+	timeoutMax        = time.Minute
+)
+
+// Connections.
+const (
+	// Unanswered requests and unwritten bytes per connection. Further callers wait until their timeout.
+	unansweredMax     = 2048
+	unwrittenBytesMax = 1 << 20
+	// Size of the read buffer, and the largest scratch buffer that is kept for reuse.
+	bufferBytes = 64 << 10
+	// Time for TCP, TLS and HELLO together.
+	connectTimeout = 2 * time.Second
+	// A reply is awaited this long after the deadline, because the node's own timeout reply says more.
+	answerGrace = 250 * time.Millisecond
+	// A connection is closed when a reply is this late and nothing has arrived for this long.
+	silenceMax = 2 * time.Second
+	// Interval of the pings that measure a node's clock, which drifts by up to 5 ms meanwhile.
+	clockAgeMax = 5 * time.Second
+	// How often a node that is down, or has refused the login, is tried again.
+	reconnectInterval = time.Second
+	// Nodes that an attempt may try in all, one bit each, and at once.
+	routeMax    = 64
+	entrantsMax = 8
+	// Minimum time between two background refreshes of the topology.
+	refreshInterval = 100 * time.Millisecond
+	// Long polls per connection, below the node's limit of 1,024 requests so that pings still pass.
+	pollsPerConnectionMax = 896
+	// Connections for long polls per shard: enough for all watches that a shard accepts.
+	pollConnectionsMax = 32
+)
+
+// Requests and retries.
+const (
+	timeoutDefault = 5 * time.Second
+	attemptsMax    = 16
+	// Bounds of the random delay before a retry, which doubles with each attempt.
+	backoffFirst = 10 * time.Millisecond
+	backoffMax   = time.Second
+	// The retry budget: five calls or a tenth of a second earn one retry. Its capacity is large because a node's
+	// failure fails all requests in flight at once.
+	callsPerRetry    = 5
+	retriesPerSecond = 10
+	retriesSavedMax  = 4096
+	// Bytes of items per batch frame, well below the frame limit.
+	batchBytesMax = frameBodyBytesMax / 4
+	// Frames of one batch that are in flight at once, each with a goroutine.
+	batchFramesMax = 256
+	// Keys per page of a listing.
+	pageKeys = 1000
+	// Bounds of the random delay after an update has lost a conflict. They are short, so that it is not starved.
+	conflictBackoffFirst = 2 * time.Millisecond
+	conflictBackoffMax   = 64 * time.Millisecond
+)
+
+// Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
+const (
+	hedgeDelayMin      = 2 * time.Millisecond
+	hedgeDelayMax      = 8 * time.Millisecond
+	hedgeSamples       = 256
+	latencyStep        = 250 * time.Microsecond
+	getsPerHedge       = 20
+	hedgesSavedMax     = 10
+	writeOverdueAfter  = 50 * time.Millisecond
+	silentAfter        = 50 * time.Millisecond
+	batchHedgeDelayMax = 250 * time.Millisecond
+)
+
+// Locks.
+const (
+	// The holder gives up this long before the lease ends, because a node with a fast clock may expire it early.
+	leaseMargin = time.Second
+	leaseMin    = 2 * time.Second
+	leaseMax    = 24 * time.Hour
+	// A waiter that dies delays the others by at most its TTL. One renewal may fail within that time.
+	lockWaiterTTL     = 5 * time.Second
+	lockWaiterRenewal = 2 * time.Second
+	// The tail of a queue whose last waiter has died expires after this time.
+	lockQueueTTL = 24 * time.Hour
+	// Longest pause of a waiter after a failure, or between polls of a key that cannot be watched.
+	lockPauseMax = 250 * time.Millisecond
+)
+
+// Watches and feeds.
+const (
+	// How long a shard holds a long poll without a change.
+	pollWait = 10 * time.Second
+	// Reads in flight per shard. With values of 1 MiB this bounds the memory of undelivered events.
+	readsPerShardMax = 16
+	// A read that takes this long is replaced by one at another replica. The time doubles with each replacement.
+	readSlowAfter = 250 * time.Millisecond
+	// A value that expires later is read again after this time, because the clocks drift apart.
+	expiryReadWithin = 10 * time.Minute
+	// Bytes of notifications that a feed asks all shards for together, and the bounds for one shard.
+	feedBytes         = 2 << 20
+	feedReplyBytesMin = 4 << 10
+	feedReplyBytesMax = 64 << 10
+	// A feed remembers the states of keys in two generations of this size, to skip the reports of further replicas.
+	feedStatesBytesMax = 4 << 20
+	feedStateBytes     = 96
+	// Minimum time between two Progress events.
+	progressInterval = 200 * time.Millisecond
+	// A cursor has separate times for at most this many members that lag by more than cursorLag.
+	cursorBehindMax = 8
+	cursorLag       = 2000 << 16 // 2 s, in 65,536ths of a millisecond
+)

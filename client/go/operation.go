@@ -1,0 +1,254 @@
+package rondo
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"rondo.example/rondo.git/client/go/internal/xxh3"
+)
+
+// Conditions and actions of a CHANGE.
+const (
+	always byte = iota
+	ifAbsent
+	ifUnchanged
+	ifValue
+)
+
+const (
+	actionPut byte = iota + 1
+	actionDelete
+	actionAdd
+)
+
+// operation is a get, put, delete or change on its way through its attempts, alone or in a batch.
+type operation struct {
+	op                opcode
+	key               string
+	value, expected   []byte
+	version           Version
+	condition, action byte
+	amount            int64
+
+	token uint64
+	preference
+	changer changer
+	since   uint64
+	// result is that of the most informative attempt so far.
+	result answer
+}
+
+// call is what the operations of one call share.
+type call struct {
+	client   *Client
+	keyspace string
+	options
+	began, deadline time.Time
+}
+
+var scratch = sync.Pool{New: func() any { return new([]byte) }}
+
+func putScratch(buffer *[]byte) {
+	if cap(*buffer) <= bufferBytes {
+		scratch.Put(buffer)
+	}
+}
+
+func (k *Keyspace) begin(ctx context.Context, more []Option) call {
+	o, now := k.options.with(more), time.Now()
+	return call{k.client, k.name, o, now, o.deadline(ctx, now)}
+}
+
+// perform runs one operation until it has succeeded, has failed for good, or has timed out.
+func (c *call) perform(ctx context.Context, o operation) answer {
+	name := o.name()
+	if o.result.err = c.prepare(ctx, &o); o.result.err == nil {
+		c.client.budget.calls.Add(1)
+		buffer := scratch.Get().(*[]byte)
+		for attempt := 1; ; attempt++ {
+			*buffer = o.appendItem(c.appendTo((*buffer)[:0], o.op, c.needsTTL(&o)), c.keyspace)
+			to := c.client.aimAt(o.token, o.preference)
+			r := c.client.exchange(ctx, request{o.op, *buffer, c.deadline, o.reads()}, to)
+			o.failedAt = r.peer()
+			delay, again := c.settle(ctx, &o, r.answer(o.op), attempt)
+			if !again || !c.client.sleep(ctx, delay) {
+				break
+			}
+		}
+		putScratch(buffer)
+		c.release(ctx, &o)
+	}
+	c.report(name, &o)
+	return o.result
+}
+
+// prepare validates an operation. In a keyspace of registers, it turns a put or delete into a change.
+func (c *call) prepare(ctx context.Context, o *operation) *Error {
+	if err := c.check(c.keyspace); err != nil {
+		return err
+	}
+	if err := checkKey(o.key); err != nil {
+		return err
+	}
+	if size := max(len(o.value), len(o.expected)); size > valueBytesMax {
+		return failure(ErrBadInput, "a value must have at most %d bytes, this one has %d", valueBytesMax, size)
+	}
+	if len(o.version) > contextBytesMax {
+		return failure(ErrBadInput, "a version has at most %d bytes, this one has %d", contextBytesMax, len(o.version))
+	}
+	if o.op == opPut || o.op == opDelete {
+		info, err := c.client.keyspaceInfo(ctx, c.keyspace, c.deadline)
+		if err != nil {
+			return err
+		}
+		if o.op == opPut {
+			o.action = actionPut
+		} else {
+			o.action = actionDelete
+		}
+		if len(o.version) > 0 {
+			o.condition = ifUnchanged
+		}
+		if info.policy == registers {
+			o.op = opChange
+		}
+	}
+	if o.op == opChange {
+		o.changer, o.since = c.client.changers.take(), c.client.topology.Load().epoch
+	}
+	// Two coordinators would compete for a register, so its replicas keep their order.
+	if info, _ := c.client.topology.Load().keyspace(c.keyspace); info.policy != registers {
+		o.equals = info.replicas
+	}
+	o.token = tokenOf(c.keyspace, o.key)
+	return nil
+}
+
+// settle records the answer to an attempt, and returns whether to make another one, and after which delay.
+func (c *call) settle(ctx context.Context, o *operation, a answer, attempt int) (time.Duration, bool) {
+	before := o.result.err
+	if a.err == nil {
+		if a.status == statusChanged && o.action == actionPut {
+			a.siblings = 1
+		}
+		o.result = a
+		return 0, false
+	}
+	// A later refusal must not hide that an earlier attempt may have written.
+	isDoubtful := before != nil && before.outcomeUnknown
+	isOver := a.err.Kind == ErrNotSent || a.err.Kind == ErrDeadlinePassed
+	if before == nil || !isOver && (a.err.outcomeUnknown || !isDoubtful) {
+		o.result = answer{err: a.err}
+	}
+	if a.err.Kind == ErrNotRemembered && o.op == opChange && !isDoubtful {
+		return 0, attempt < c.client.attempts && c.readVersion(ctx, o)
+	}
+	return c.client.retryAfter(ctx, a.err, c.repeatable || o.op == opChange, attempt, c.deadline)
+}
+
+// readVersion gives a change that no attempt has applied the key's current version, which proves to the register that
+// the change is new. It returns whether to send the change again.
+func (c *call) readVersion(ctx context.Context, o *operation) bool {
+	current := c.perform(ctx, operation{op: opGet, key: o.key})
+	if current.err != nil {
+		return false
+	}
+	if o.condition == ifUnchanged {
+		// With the current version the condition would always hold.
+		o.result = answer{Entry: current.Entry, status: statusConflict}
+		return false
+	}
+	o.version = current.Version
+	return true
+}
+
+// release ends an operation that was prepared.
+func (c *call) release(ctx context.Context, o *operation) {
+	if o.op == opChange {
+		c.client.changers.putBack(o.changer)
+	}
+	if o.result.err != nil && ctx.Err() != nil {
+		cancelled := *o.result.err
+		cancelled.cause = ctx.Err()
+		o.result.err = &cancelled
+	}
+}
+
+func (c *call) report(name string, o *operation) {
+	if hook := c.client.hooks.Call; hook != nil {
+		hook(name, time.Since(c.began), o.result.err.orNil())
+	}
+}
+
+func (c *call) needsTTL(o *operation) bool {
+	return c.hasTTL && (o.action == actionPut || o.action == actionAdd)
+}
+
+func (o *operation) reads() int {
+	if o.op == opGet {
+		return 1
+	}
+	return 0
+}
+
+func (o *operation) name() string {
+	return [...]string{"get", "put", "delete", "change"}[o.op-opGet]
+}
+
+func (o *operation) appendItem(out []byte, keyspace string) []byte {
+	out = le.AppendUint32(out, uint32(2+len(keyspace)+len(o.key)))
+	if o.op == opPut || o.op == opDelete {
+		out = le.AppendUint32(out, uint32(len(o.version)))
+	}
+	if o.op == opPut {
+		out = le.AppendUint32(out, uint32(len(o.value)))
+	}
+	out = appendRoutedKey(out, keyspace, o.key)
+	if o.op != opChange {
+		return append(append(out, o.version...), o.value...)
+	}
+	out = le.AppendUint64(le.AppendUint64(le.AppendUint64(out, o.changer.client), o.changer.number), o.since)
+	out = append(appendSized(out, []byte(o.version)), o.condition)
+	if o.condition == ifValue {
+		out = appendSized(out, o.expected)
+	}
+	switch out = append(out, o.action); o.action {
+	case actionPut:
+		out = appendSized(out, o.value)
+	case actionAdd:
+		out = le.AppendUint64(out, uint64(o.amount))
+	}
+	return out
+}
+
+// answer decodes the reply to a single operation.
+func (r reply) answer(op opcode) answer {
+	if r.err != nil {
+		return answer{err: r.err}
+	}
+	d := decoder{rest: r.body}
+	a := d.answer(op, r.conn.peer.address)
+	if !d.complete() {
+		return answer{err: r.invalid().withOutcomeUnknown(op.isWrite())}
+	}
+	r.conn.peer.client.noticeEpoch(a.Receipt.Epoch, r.conn.peer)
+	return a
+}
+
+func appendRoutedKey(out []byte, keyspace, key string) []byte {
+	return append(append(le.AppendUint16(out, uint16(len(keyspace))), keyspace...), key...)
+}
+
+// tokenOf returns the upper half of a key's token, which is all that routing uses.
+func tokenOf(keyspace, key string) uint64 {
+	var onStack [128]byte
+	return xxh3.High128(appendRoutedKey(onStack[:0], keyspace, key))
+}
+
+func checkKey(key string) *Error {
+	if key == "" || len(key) > keyBytesMax {
+		return failure(ErrBadInput, "a key must have 1 to %d bytes, this one has %d", keyBytesMax, len(key))
+	}
+	return nil
+}

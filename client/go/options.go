@@ -1,0 +1,120 @@
+package rondo
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+// Option modifies the requests of a [Keyspace], or one call.
+type Option func(options) options
+
+// options is passed by value, which keeps it off the heap.
+type options struct {
+	read, write Level
+	quorum      byte
+	timeout     time.Duration
+	ttl         time.Duration
+	hasTTL      bool
+	version     Version
+	repeatable  bool
+}
+
+// Level is the number of replicas that must answer: 1 to 250, or one of the constants. 0 is the keyspace's default.
+type Level uint8
+
+// Levels that do not depend on N.
+const (
+	One    Level = 253
+	Quorum Level = 254
+	All    Level = 255
+)
+
+// Forever is the [TTL] of a value that does not expire, even if its keyspace has a default TTL.
+const Forever time.Duration = math.MaxInt64
+
+// R sets the level of gets and listings. Registers always use a majority.
+func R(level Level) Option {
+	return func(o options) options { o.read = level; return o }
+}
+
+// W sets the level of puts and deletes. Registers always use a majority.
+func W(level Level) Option {
+	return func(o options) options { o.write = level; return o }
+}
+
+// Strict counts only the key's own replicas.
+func Strict() Option {
+	return func(o options) options { o.quorum = 1; return o }
+}
+
+// Sloppy lets other nodes count in place of unreachable replicas.
+func Sloppy() Option {
+	return func(o options) options { o.quorum = 2; return o }
+}
+
+// Timeout limits a call with all its retries: at most a minute, by default 5 s. An earlier deadline of the context
+// takes precedence. No node starts work on the request afterwards.
+func Timeout(timeout time.Duration) Option {
+	return func(o options) options { o.timeout = timeout; return o }
+}
+
+// TTL makes the written value expire, within half a second of this time. It is rounded up to milliseconds.
+func TTL(ttl time.Duration) Option {
+	return func(o options) options { o.ttl, o.hasTTL = ttl, true; return o }
+}
+
+// Replacing makes a put or delete replace exactly the values that version covers. If a register has changed since,
+// the write fails with [ErrBadContext].
+func Replacing(version Version) Option {
+	return func(o options) options { o.version = version; return o }
+}
+
+// Repeatable lets the client repeat a put or delete whose outcome is unknown. The repetition can overwrite another
+// client's later write, or add a sibling.
+func Repeatable() Option {
+	return func(o options) options { o.repeatable = true; return o }
+}
+
+func (o options) with(more []Option) options {
+	for _, option := range more {
+		o = option(o)
+	}
+	return o
+}
+
+func (o options) check(keyspace string) *Error {
+	switch {
+	case keyspace == "" || len(keyspace) > keyspaceBytesMax:
+		return failure(ErrBadInput, "a keyspace name must have 1 to 64 bytes, this one has %d", len(keyspace))
+	case o.timeout <= 0 || o.timeout > timeoutMax:
+		return failure(ErrBadInput, "the timeout must be greater than 0 and at most 60 s, this one is %v", o.timeout)
+	case o.hasTTL && o.ttl <= 0:
+		return failure(ErrBadInput, "the TTL must be greater than 0, this one is %v", o.ttl)
+	}
+	return nil
+}
+
+func (o options) deadline(ctx context.Context, now time.Time) time.Time {
+	deadline := now.Add(o.timeout)
+	if earlier, ok := ctx.Deadline(); ok && earlier.Before(deadline) {
+		return earlier
+	}
+	return deadline
+}
+
+// appendTo appends the options of a request. The connection fills in the deadline.
+func (o options) appendTo(out []byte, op opcode, hasTTL bool) []byte {
+	level := o.read
+	if op.isWrite() {
+		level = o.write
+	}
+	if !hasTTL {
+		return append(out, byte(level), o.quorum, 0, 0, 0, 0, 0, 0)
+	}
+	millis := uint64((o.ttl-1)/time.Millisecond + 1)
+	if o.ttl == Forever {
+		millis = math.MaxUint64
+	}
+	return le.AppendUint64(append(out, byte(level), o.quorum, 1, 0, 0, 0, 0, 0), millis)
+}

@@ -1,0 +1,142 @@
+package rondo
+
+import "time"
+
+// Version is the opaque causal context of a key: it names the values that a reply has seen. Pass it to [Replacing]
+// for the same key. It may be stored, but not compared.
+type Version []byte
+
+// Receipt says how a request was executed.
+type Receipt struct {
+	Epoch       uint64 // of the topology
+	Coordinator uint32 // the node's number
+	Replicas    uint8  // N
+	Required    uint8  // R or W
+	Answered    uint8  // replicas that had answered by the time of the reply
+	Strict      bool   // only the key's own replicas counted
+}
+
+// Entry is the state of a key. The caller owns its bytes.
+type Entry struct {
+	// Values is empty if the key is absent. Several values are siblings.
+	Values  [][]byte
+	Version Version
+	// ExpiresAt is when the first of the values expires, or the zero time.
+	ExpiresAt time.Time
+	Receipt   Receipt
+}
+
+// Found reports whether the key has a value.
+func (e Entry) Found() bool { return len(e.Values) > 0 }
+
+// Value returns the first value, or nil if the key is absent. In a keyspace of siblings, merge Values instead.
+func (e Entry) Value() []byte {
+	if !e.Found() {
+		return nil
+	}
+	return e.Values[0]
+}
+
+// Written is the result of a put or delete, which is on disk at W nodes.
+type Written struct {
+	// Version covers all values of the key. If Siblings is above 1, read and merge them before you write with it.
+	Version Version
+	// Siblings is the number of values that the key has after the write.
+	Siblings int
+	Receipt  Receipt
+}
+
+// Change is the result of a conditional write to a register.
+type Change struct {
+	Applied bool
+	// Current is the value that the key has if the change was not applied, or nil if the key is absent.
+	Current []byte
+	Version Version
+	Receipt Receipt
+}
+
+type status byte
+
+const (
+	statusFound status = iota + 1
+	statusNotFound
+	statusStored
+	statusRefused
+	statusUnknown
+	statusChanged
+	statusConflict
+)
+
+// answer is one decoded DATA_REPLY, or the failure that took its place.
+type answer struct {
+	Entry
+	status   status
+	siblings int
+	err      *Error
+}
+
+func (d *decoder) receipt() Receipt {
+	return Receipt{d.u64(), d.u32(), d.u8(), d.u8(), d.u8(), d.u8()&1 != 0}
+}
+
+// answer decodes the answer to a request of the kind op, which the node at address has sent.
+func (d *decoder) answer(op opcode, address string) (a answer) {
+	a.status = status(d.u16())
+	detail := d.number(6)
+	a.Receipt = d.receipt()
+	contextBytes, values := d.u32(), d.count(4)
+	a.Version = d.take(int(contextBytes))
+	if values > 0 {
+		a.Values = make([][]byte, values)
+	}
+	for i := range a.Values {
+		a.Values[i] = d.sized()
+	}
+	switch code := uint16(detail); a.status {
+	case statusFound:
+		d.require(op == opGet && values > 0)
+		if detail != 0 {
+			a.ExpiresAt = time.UnixMilli(int64(detail))
+		}
+	case statusNotFound:
+		d.require(op == opGet && values == 0)
+	case statusStored:
+		d.require(op == opPut || op == opDelete)
+		a.siblings = int(code)
+	case statusChanged, statusConflict:
+		d.require(op == opChange && values <= 1)
+	case statusRefused:
+		if d.require(0 < code && int(code) < len(refusals)); !d.invalid {
+			a.err = refusal(code, address)
+			a.err.RetryAfter = time.Duration(detail>>16) * time.Millisecond
+		}
+	case statusUnknown:
+		a.err = failure(ErrUnacknowledged, "%d of %d replicas answered in time", a.Receipt.Answered, a.Receipt.Required)
+		a.err.Address, a.err.outcomeUnknown = address, op.isWrite()
+	default:
+		d.require(false)
+	}
+	return a
+}
+
+// written converts the answer to a put or delete, which in a keyspace of registers was sent as a change.
+func (a answer) written() (Written, error) {
+	switch {
+	case a.err != nil:
+		return Written{}, a.err
+	case a.status == statusConflict:
+		return Written{}, refusal(refusalBadContext, "")
+	}
+	return Written{a.Version, a.siblings, a.Receipt}, nil
+}
+
+func (a answer) change() (Change, error) {
+	if a.err != nil {
+		return Change{}, a.err
+	}
+	change := Change{Applied: a.status == statusChanged, Version: a.Version, Receipt: a.Receipt}
+	if !change.Applied {
+		change.Current = a.Value()
+	}
+	return change, nil
+}

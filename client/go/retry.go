@@ -1,0 +1,84 @@
+package rondo
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// retryAfter returns the delay before the next attempt, or false if there must be none. Attempts count from 1.
+func (c *Client) retryAfter(
+	ctx context.Context, err *Error, isRepeatable bool, attempt int, deadline time.Time,
+) (time.Duration, bool) {
+	class := err.Kind.retry()
+	if class == never || err.outcomeUnknown && !isRepeatable || attempt >= c.attempts || ctx.Err() != nil {
+		return 0, false
+	}
+	var delay time.Duration
+	if class == later || attempt > 1 {
+		delay = max(rand.N(doubled(backoffFirst, attempt-1, backoffMax)), err.RetryAfter)
+	}
+	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1
+	if !now.Add(delay).Before(deadline) || !isFree && !c.budget.withdraw(now) {
+		return 0, false
+	}
+	if hook := c.hooks.Retry; hook != nil {
+		hook(err)
+	}
+	return delay, true
+}
+
+func doubled(first time.Duration, times int, limit time.Duration) time.Duration {
+	return min(first<<min(times, 20), limit)
+}
+
+// retryBudget is a token bucket for the retries of all calls, because retry storms prolong an overload.
+type retryBudget struct {
+	// calls counts those since the last withdrawal.
+	calls atomic.Int64
+
+	mu       sync.Mutex
+	retries  float64
+	filledAt time.Time
+}
+
+func (b *retryBudget) withdraw(now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	earned := float64(b.calls.Swap(0))/callsPerRetry + now.Sub(b.filledAt).Seconds()*retriesPerSecond
+	b.retries, b.filledAt = min(b.retries+earned, retriesSavedMax), now
+	if b.retries < 1 {
+		return false
+	}
+	b.retries--
+	return true
+}
+
+// changer identifies one change of a register, so that the register applies it once however often it is sent.
+type changer struct{ client, number uint64 }
+
+// changerPool reuses client ids, because a register remembers only 64. Each id has one change in flight.
+type changerPool struct {
+	mu   sync.Mutex
+	idle []changer
+}
+
+func (p *changerPool) take() changer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := len(p.idle) - 1
+	if last < 0 {
+		return changer{client: rand.Uint64()}
+	}
+	taken := p.idle[last]
+	p.idle = p.idle[:last]
+	return taken
+}
+
+func (p *changerPool) putBack(used changer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, changer{used.client, used.number + 1})
+}

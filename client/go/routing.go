@@ -1,0 +1,81 @@
+package rondo
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+// aim says where an attempt may go: the nodes, best first, and the shard of each.
+type aim struct {
+	route []*peer
+	vnode int
+	// isExact makes vnode the number of the shard.
+	isExact bool
+}
+
+// preference is what orders the nodes of an attempt, besides their health.
+type preference struct {
+	// equals is the number of first nodes that serve the request equally well.
+	equals int
+	// failedAt is the node of the previous attempt. This one begins with the next.
+	failedAt *peer
+	// skipped is the number of answering nodes to pass over.
+	skipped int
+}
+
+func (c *Client) aimAt(token uint64, prefer preference) aim {
+	t := c.topology.Load()
+	vnode := t.vnode(token)
+	return aim{route: c.order(t.route(vnode), prefer), vnode: vnode}
+}
+
+// order puts the nodes that answer first. It does not modify route.
+func (c *Client) order(route []*peer, prefer preference) []*peer {
+	now, delay, silence := time.Now(), c.hedging.delay(), c.hedging.silence()
+	if prefer.failedAt == nil && prefer.skipped == 0 && route[0].health.standing(now, delay, silence) == (standing{}) {
+		return route
+	}
+	first := slices.Index(route, prefer.failedAt) + 1
+	if first > 0 {
+		prefer = preference{}
+	}
+	type ranked struct {
+		*peer
+		standing
+	}
+	all, up := make([]ranked, len(route)), 0
+	for i := range all {
+		p := route[(first+i)%len(route)]
+		all[i] = ranked{p, p.health.standing(now, delay, silence)}
+		switch all[i].class {
+		case answering:
+			if up++; i >= prefer.equals {
+				all[i].overdueBy = math.MaxInt64
+			}
+		case down:
+			p.probe(now)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(a.class, b.class), cmp.Compare(a.overdueBy, b.overdueBy))
+	})
+	ordered := make([]*peer, len(all))
+	for i := range all {
+		if ordered[i] = all[i].peer; i < up {
+			ordered[i] = all[(i+prefer.skipped)%up].peer
+		}
+	}
+	return ordered
+}
+
+func (a aim) slotAt(p *peer, op opcode) *slot {
+	switch {
+	case op == opChanges:
+		return p.pollSlot(uint16(a.vnode))
+	case a.isExact:
+		return p.slot(uint16(a.vnode), 0)
+	}
+	return p.slot(p.shardOf(a.vnode), 0)
+}

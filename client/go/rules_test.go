@@ -1,0 +1,64 @@
+package rondo
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRareStallsDoNotLengthenTheHedgeDelay(t *testing.T) {
+	var h hedgePolicy
+	for get := range 8 * hedgeSamples {
+		if get%20 == 0 {
+			h.note(15 * time.Millisecond)
+		} else {
+			h.note(700 * time.Microsecond)
+		}
+	}
+	if h.delay() != 3*time.Millisecond {
+		t.Fatal(h.delay())
+	}
+}
+
+func TestUselessHedgesStayWithinTheBudget(t *testing.T) {
+	var h hedgePolicy
+	spent := 0
+	for range 100 {
+		if h.spend() {
+			spent++
+		}
+	}
+	if h.refund(); spent != hedgesSavedMax || !h.spend() || h.spend() {
+		t.Fatal(spent)
+	}
+}
+
+func TestANodeIsOverdueThenSilentUntilItAnswers(t *testing.T) {
+	var h health
+	start := time.Now()
+	check := func(millis time.Duration, expected standing) {
+		t.Helper()
+		if got := h.standing(start.Add(millis*time.Millisecond), hedgeDelayMax, silentAfter); got != expected {
+			t.Errorf("after %d ms: %+v", millis, got)
+		}
+	}
+	h.onRequest(opGet, start)
+	h.onRequest(opChanges, start)
+	check(8, standing{})
+	check(10, standing{answering, 2 * time.Millisecond})
+	check(58, standing{silent, 50 * time.Millisecond})
+	h.onAnswer(opGet, start)
+	check(9000, standing{})
+	h.onRequest(opPut, start)
+	h.onLoss(opPut, start)
+	check(0, standing{class: down})
+}
+
+func TestAnEmptyRetryBudgetRefillsWithCallsAndTime(t *testing.T) {
+	now := time.Now()
+	b := retryBudget{filledAt: now}
+	b.calls.Add(callsPerRetry)
+	later := now.Add(150 * time.Millisecond)
+	if !b.withdraw(now) || b.withdraw(now) || !b.withdraw(later) || b.withdraw(later) {
+		t.Fail()
+	}
+}

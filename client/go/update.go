@@ -1,0 +1,70 @@
+package rondo
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// Update replaces the values of a key with the result of merge, and loses no concurrent write. It returns that result.
+//
+// The function gets no value if the key is absent, and several if it has siblings. A nil result deletes the key, and
+// an error ends the update without a write. For a register, merge runs again if another client was faster; at the
+// timeout the update then fails with [ErrBusy]. In a last-write-wins keyspace it fails with [ErrRejected].
+func (k *Keyspace) Update(
+	ctx context.Context, key string, merge func(values [][]byte) ([]byte, error), options ...Option,
+) ([]byte, error) {
+	c := k.begin(ctx, options)
+	if err := c.check(c.keyspace); err != nil {
+		return nil, err
+	}
+	info, err := c.client.keyspaceInfo(ctx, c.keyspace, c.deadline)
+	if err != nil {
+		return nil, err
+	}
+	if info.policy == lastWriteWins {
+		return nil, failure(ErrRejected, "an update could lose a concurrent write in keyspace %s, where the last "+
+			"write wins; use a keyspace of siblings or of registers", c.keyspace)
+	}
+	// A repetition has the same version, so at worst it stores the value twice, as two siblings.
+	c.repeatable = true
+	for conflicts := 0; ; conflicts++ {
+		c.began = time.Now()
+		read := c.perform(ctx, operation{op: opGet, key: key})
+		if read.err != nil {
+			return nil, read.err
+		}
+		value, err := merge(distinct(read.Values))
+		// Without a version, a delete would remove values that were written since the read.
+		if err != nil || value == nil && !read.Found() {
+			return nil, err
+		}
+		write := operation{op: opPut, key: key, value: value, version: read.Version}
+		if value == nil {
+			write.op = opDelete
+		} else if info.policy == registers && !read.Found() {
+			write.op, write.action, write.condition = opChange, actionPut, ifAbsent
+		}
+		c.began = time.Now()
+		if written := c.perform(ctx, write); written.err != nil {
+			return nil, written.err
+		} else if written.status != statusConflict {
+			return value, nil
+		}
+		delay := rand.N(doubled(conflictBackoffFirst, conflicts, conflictBackoffMax))
+		if time.Until(c.deadline) <= delay || !c.client.sleep(ctx, delay) {
+			return nil, &Error{Kind: ErrBusy, message: "other clients keep changing the key", cause: timeoutCause(ctx)}
+		}
+	}
+}
+
+func distinct(values [][]byte) (result [][]byte) {
+	for _, value := range values {
+		if !slices.ContainsFunc(result, func(seen []byte) bool { return bytes.Equal(seen, value) }) {
+			result = append(result, value)
+		}
+	}
+	return result
+}
