@@ -1,0 +1,53 @@
+package rondo.client;
+
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.List;
+import rondo.client.Health.State;
+
+/**
+ * Where an attempt may go: the nodes, best first, and the shard of each.
+ *
+ * @param isExact makes {@code vnode} the number of the shard
+ */
+record Aim(List<Peer> route, int vnode, boolean isExact) {
+    /**
+     * What orders the nodes, besides their health.
+     *
+     * @param equal the number of first nodes that serve the request equally well
+     * @param failedAt the node of the previous attempt, or null; this one begins with the next
+     * @param skipped the number of answering nodes to pass over
+     */
+    record Preference(int equal, Peer failedAt, int skipped) {}
+
+    private record Ranked(Peer peer, State state, long overdueBy) {}
+
+    /** Puts the nodes that answer first. */
+    static Aim ordered(List<Peer> route, int vnode, Preference prefer, HedgePolicy hedging) {
+        long now = EventLoop.now();
+        Health best = route.get(0).health;
+        if (prefer.failedAt == null && prefer.skipped == 0 && best.overdueBy(now, hedging.delay) == 0
+                && best.state(now, hedging.delay, hedging.silence()) == State.ANSWERING) {
+            return new Aim(route, vnode, false);
+        }
+        int first = route.indexOf(prefer.failedAt) + 1;
+        int answering = 0;
+        List<Ranked> ranked = new ArrayList<>();
+        for (int i = 0; i < route.size(); i++) {
+            Peer peer = route.get((first + i) % route.size());
+            State state = peer.health.state(now, hedging.delay, hedging.silence());
+            boolean isByDelay = state == State.SILENT || state == State.ANSWERING && first == 0 && i < prefer.equal;
+            ranked.add(new Ranked(peer, state, isByDelay ? peer.health.overdueBy(now, hedging.delay) : Long.MAX_VALUE));
+            answering += state == State.ANSWERING ? 1 : 0;
+            peer.probe(now);
+        }
+        ranked.sort(Comparator.comparing(Ranked::state).thenComparingLong(Ranked::overdueBy));
+        Collections.rotate(ranked.subList(0, answering), first == 0 ? -prefer.skipped : 0);
+        return new Aim(ranked.stream().map(Ranked::peer).toList(), vnode, false);
+    }
+
+    Connection connectionAt(Peer peer, Opcode opcode) {
+        return peer.connection(isExact ? vnode : peer.shardOf(vnode), opcode == Opcode.CHANGES);
+    }
+}

@@ -1,0 +1,220 @@
+package rondo.client;
+
+import static rondo.client.EventLoop.now;
+
+import java.security.SecureRandom;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import rondo.client.Request.Reply;
+import rondo.client.Topology.KeyspaceInfo;
+
+/** Runs operations until each has succeeded, has failed for good, or has timed out. */
+final class Call {
+    /** Two processes must never draw the same id for their changes. */
+    static final SecureRandom RANDOM = new SecureRandom();
+
+    private final Cluster cluster;
+    private final Options options;
+    private final List<Operation> operations;
+    private final long deadline;
+    private final long began = now();
+    private final CompletableFuture<List<Answer>> future;
+    private int open;
+    private int equalReplicas;
+
+    /** Operations of one kind for one shard. */
+    private record Frame(Aim aim, List<Operation> operations, Encoder items) {}
+
+    private record Group(Peer peer, int shard, Opcode opcode, int action) {}
+
+    private Call(Cluster cluster, Options options, List<Operation> operations, long deadline,
+            CompletableFuture<List<Answer>> future) {
+        this.cluster = cluster;
+        this.options = options;
+        this.operations = operations;
+        this.deadline = deadline;
+        this.future = future;
+    }
+
+    /** The future has an answer for each operation. Cancelling it prevents all further attempts. */
+    static CompletableFuture<List<Answer>> start(
+            Cluster cluster, Options options, List<Operation> operations, long deadline) {
+        boolean mayWrite = mayWrite(operations);
+        return cluster.call(
+                mayWrite, future -> new Call(cluster, options, operations, deadline, future).begin(mayWrite));
+    }
+
+    static boolean mayWrite(List<Operation> operations) {
+        for (Operation operation : operations) {
+            if (operation.kind.isWrite()) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    private void begin(boolean mayWrite) {
+        cluster.retries.onCall();
+        open = operations.size();
+        List<Operation> valid = new ArrayList<>(open);
+        for (Operation operation : operations) {
+            try {
+                operation.validate();
+                valid.add(operation);
+            } catch (RondoException error) {
+                end(operation, Answer.failed(error));
+            }
+        }
+        if (operations.isEmpty()) {
+            future.complete(List.of());
+        } else if (mayWrite && !valid.isEmpty()) {
+            cluster.withKeyspace(options.keyspace(), deadline, info -> prepare(valid, info), error -> {
+                valid.forEach(operation -> end(operation, Answer.failed(error)));
+            });
+        } else {
+            prepare(valid, cluster.topology.keyspaces.get(options.keyspace()));
+        }
+    }
+
+    private void prepare(List<Operation> valid, KeyspaceInfo info) {
+        boolean hasRegisters = info != null && info.hasRegisters();
+        // Two coordinators would compete for a register, so its replicas keep their order.
+        equalReplicas = info == null || hasRegisters ? 0 : info.replicas();
+        for (Operation operation : valid) {
+            operation.routedKey = options.routedKey(operation.key);
+            if (operation.kind == Opcode.CHANGE || hasRegisters && operation.kind.isWrite()) {
+                Operation.Changer idle = cluster.changers.poll();
+                operation.opcode = Opcode.CHANGE;
+                operation.changer = idle != null ? idle : new Operation.Changer(RANDOM.nextLong(), 0);
+                operation.since = cluster.topology.epoch;
+            }
+        }
+        attempt(valid);
+    }
+
+    /** Groups operations by shard and kind into frames of bounded size, and sends these. */
+    private void attempt(List<Operation> due) {
+        List<Frame> frames = new ArrayList<>(1);
+        Map<Group, Frame> last = new HashMap<>();
+        for (Operation operation : due) {
+            Aim.Preference prefer = new Aim.Preference(equalReplicas, operation.failedAt, operation.skipped);
+            Aim aim = cluster.aimAt(Xxh3.high128(operation.routedKey), prefer);
+            Peer first = aim.route().get(0);
+            Group group = new Group(first, first.shardOf(aim.vnode()), operation.opcode, operation.action);
+            Frame frame = last.get(group);
+            if (frame == null || frame.operations.size() == Limits.BATCH_ITEMS_MAX
+                    || frame.items.size >= Limits.BATCH_BYTES_MAX) {
+                frame = new Frame(aim, new ArrayList<>(1), new Encoder());
+                last.put(group, frame);
+                frames.add(frame);
+            }
+            frame.operations.add(operation);
+            operation.appendItem(frame.items);
+        }
+        frames.forEach(this::send);
+    }
+
+    private void send(Frame frame) {
+        List<Operation> sent = frame.operations;
+        Opcode opcode = sent.get(0).opcode;
+        int count = sent.size();
+        Encoder body = options.encode(opcode, sent.get(0).takesTtl());
+        (count > 1 ? body.u32(count) : body).bytes(frame.items.toArray());
+        Request.Parser<List<Answer>> parser = (in, address) -> {
+            if (count == 1) {
+                return List.of(Answer.decode(in, opcode, address).orThrow());
+            }
+            Decoder.require(in.u32() == count, "a batch has a wrong number of answers");
+            List<Answer> answers = new ArrayList<>(count);
+            while (answers.size() < count) {
+                answers.add(Answer.decode(in, opcode, address));
+            }
+            return answers;
+        };
+        int reads = opcode == Opcode.GET ? count : 0;
+        var request = new Request<>(count > 1 ? opcode.batched() : opcode, body.toArray(), deadline, reads, parser);
+        Race.start(cluster, request, frame.aim, future::isDone, reply -> onReply(sent, reply));
+    }
+
+    private void onReply(List<Operation> sent, Reply<List<Answer>> reply) {
+        List<Operation> again = new ArrayList<>(0);
+        long longest = 0;
+        for (int i = 0; i < sent.size(); i++) {
+            Operation operation = sent.get(i);
+            operation.attempts++;
+            operation.failedAt = reply.peer();
+            long delay = settle(operation, reply.error() != null ? Answer.failed(reply.error()) : reply.value().get(i));
+            if (delay != RetryPolicy.NEVER) {
+                again.add(operation);
+                longest = Math.max(longest, delay);
+            }
+        }
+        if (!again.isEmpty()) {
+            cluster.loop.schedule(now() + longest, () -> attempt(again));
+        }
+    }
+
+    /** Records the answer to an attempt. Returns the delay before the caller must make another one, or NEVER. */
+    private long settle(Operation operation, Answer answer) {
+        RondoException error = answer.error();
+        if (error == null) {
+            cluster.noticeEpoch(answer.receipt().epoch(), operation.failedAt);
+            boolean hasPut = answer.status() == Answer.CHANGED && operation.action == Operation.PUT;
+            end(operation, hasPut ? answer.with(Answer.CHANGED, 1) : answer);
+            return RetryPolicy.NEVER;
+        }
+        // A later refusal must not hide that an earlier attempt may have written.
+        boolean isDoubtful = operation.result != null && operation.result.error().isOutcomeUnknown();
+        boolean isOver = error.kind() == ErrorKind.NOT_SENT || error.kind() == ErrorKind.DEADLINE_PASSED;
+        if (operation.result == null || !isOver && (error.isOutcomeUnknown() || !isDoubtful)) {
+            operation.result = answer;
+        }
+        boolean isChange = operation.opcode == Opcode.CHANGE;
+        if (error.kind() == ErrorKind.NOT_REMEMBERED && isChange && !isDoubtful
+                && operation.attempts < cluster.retries.attemptsMax) {
+            readVersion(operation);
+            return RetryPolicy.NEVER;
+        }
+        long delay = future.isDone()
+                ? RetryPolicy.NEVER
+                : cluster.retryDelay(error, isChange || options.isRepeatable(), operation.attempts, deadline);
+        if (delay == RetryPolicy.NEVER) {
+            end(operation, operation.result);
+        }
+        return delay;
+    }
+
+    /** Gives a change that no attempt has applied the key's current version, which proves that the change is new. */
+    private void readVersion(Operation change) {
+        CompletableFuture<List<Answer>> read = new CompletableFuture<>();
+        read.thenAccept(answers -> {
+            Answer current = answers.get(0);
+            if (current.error() != null) {
+                end(change, change.result);
+            } else if (change.condition == Operation.IF_UNCHANGED) {
+                // With the current version the condition would always hold.
+                end(change, current.with(Answer.CONFLICT, 0));
+            } else {
+                change.version = current.version();
+                attempt(List.of(change));
+            }
+        });
+        new Call(cluster, options, List.of(Operation.get(change.key)), deadline, read).begin(false);
+    }
+
+    private void end(Operation operation, Answer result) {
+        operation.result = result;
+        if (operation.changer != null) {
+            cluster.changers.push(new Operation.Changer(operation.changer.client(), operation.changer.number() + 1));
+        }
+        cluster.report(listener -> listener.onCall(operation.label(), Duration.ofNanos(now() - began), result.error()));
+        if (--open == 0) {
+            future.complete(
+                    operations.size() == 1 ? List.of(result) : operations.stream().map(ended -> ended.result).toList());
+        }
+    }
+}

@@ -1,0 +1,240 @@
+package rondo.client;
+
+import static rondo.client.EventLoop.now;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Consumer;
+import javax.net.ssl.SSLContext;
+import rondo.client.Request.Reply;
+import rondo.client.Topology.KeyspaceInfo;
+
+/** What all calls of a client share: topology, nodes and budgets. Only {@link #call} is for other threads. */
+final class Cluster {
+    static final System.Logger LOG = System.getLogger("rondo.client");
+
+    /** The login is USER:PASSWORD or empty. The other fields but the executor may be null. */
+    record Settings(byte[] login, SSLContext tls, ClientListener listener, Executor callbacks, int attempts) {}
+
+    final Settings settings;
+    final EventLoop loop = new EventLoop(this::onStopped);
+    /** For name resolution, and for asynchronous waiters of locks. */
+    final ExecutorService blocking = Executors.newCachedThreadPool(task -> {
+        Thread thread = new Thread(task, "rondo-blocking");
+        thread.setDaemon(true);
+        return thread;
+    });
+    final HedgePolicy hedging = new HedgePolicy();
+    final RetryPolicy retries;
+    final Set<Connection> connections = new HashSet<>();
+    /** Idle ids for changes of registers. They are reused, because a register remembers only 64. */
+    final Deque<Operation.Changer> changers = new ArrayDeque<>();
+    volatile boolean isClosed;
+    Topology topology;
+    long id;
+
+    private final List<Peer> seeds = new ArrayList<>();
+    private final Map<Address, Peer> peers = new HashMap<>();
+    private final Map<Integer, List<Peer>> routes = new HashMap<>();
+    /** The calls in progress, and whether each may write. They fail when the client closes. */
+    private final Map<CompletableFuture<?>, Boolean> calls = new ConcurrentHashMap<>();
+    private boolean isRefreshing;
+    private boolean isRefreshWanted;
+    private Peer refreshFrom;
+
+    Cluster(Settings settings, Set<Address> addresses) {
+        this.settings = settings;
+        retries = new RetryPolicy(settings.attempts, now());
+        for (Address address : addresses) {
+            seeds.add(new Peer(this, address, true));
+        }
+        seeds.forEach(seed -> peers.put(seed.address, seed));
+    }
+
+    static RondoException closed() {
+        return new RondoException(ErrorKind.CLOSED, "the client is closed");
+    }
+
+    /** Runs {@code begin} on the I/O thread. The future completes there, so no code of the program may depend on it. */
+    <T> CompletableFuture<T> call(boolean mayWrite, Consumer<CompletableFuture<T>> begin) {
+        if (calls.size() >= Limits.CALLS_MAX) {
+            String reason = "the client has " + Limits.CALLS_MAX + " calls in progress: wait for some to complete";
+            return CompletableFuture.failedFuture(new RondoException(ErrorKind.NOT_SENT, reason));
+        }
+        CompletableFuture<T> future = new CompletableFuture<>();
+        calls.put(future, mayWrite);
+        future.whenComplete((value, error) -> calls.remove(future));
+        if (isClosed) {
+            future.completeExceptionally(closed());
+        }
+        loop.submit(() -> begin.accept(future));
+        return future;
+    }
+
+    /** Waits for the first seed. Each attempt to connect ends by itself after its timeout. */
+    void connect(CompletableFuture<Void> future) {
+        Request<Void> hello = new Request<>(Opcode.HELLO, null, now() + Limits.TIMEOUT_MAX, 0, null);
+        Race.start(this, hello, new Aim(seeds, 0, true), future::isDone, reply -> complete(future, reply));
+    }
+
+    static <T> void complete(CompletableFuture<T> future, Reply<T> reply) {
+        if (reply.error() != null) {
+            future.completeExceptionally(reply.error());
+        } else {
+            future.complete(reply.value());
+        }
+    }
+
+    /** Adopts a topology that supersedes the current one. Returns false for one of another cluster. */
+    boolean learn(long clusterId, Topology learnt) {
+        if (topology != null && (clusterId != id || !learnt.supersedes(topology))) {
+            return clusterId == id;
+        }
+        id = clusterId;
+        topology = learnt;
+        routes.clear();
+        peers.values().forEach(peer -> peer.isRetired = !peer.isSeed);
+        for (Topology.Member member : learnt.members) {
+            Address address = Address.parse(member.address());
+            if (address != null) {
+                Peer peer = peers.computeIfAbsent(address, key -> new Peer(this, address, false));
+                peer.shards = member.shards();
+                peer.isRetired = false;
+            }
+        }
+        peers.values().removeIf(peer -> peer.isRetired);
+        LOG.log(Level.DEBUG,
+                () -> "the topology has epoch " + learnt.epoch + " and " + learnt.members.size() + " nodes");
+        return true;
+    }
+
+    /** Returns null if the member's address is not known. */
+    Peer peerOf(Topology.Member member) {
+        return peers.get(Address.parse(member.address()));
+    }
+
+    Aim aimAt(long token, Aim.Preference prefer) {
+        int vnode = topology.vnode(token);
+        return Aim.ordered(routes.computeIfAbsent(vnode, this::route), vnode, prefer, hedging);
+    }
+
+    /** Refreshes the topology if a node has replied with a later epoch. */
+    void noticeEpoch(long epoch, Peer from) {
+        if (epoch > topology.epoch) {
+            refreshSoon(from);
+        }
+    }
+
+    /** Refreshes the topology in the background, from the node {@code first} if that is not null. */
+    void refreshSoon(Peer first) {
+        isRefreshWanted = true;
+        refreshFrom = first != null ? first : refreshFrom;
+        if (isRefreshing || topology == null) {
+            return;
+        }
+        Peer from = refreshFrom;
+        isRefreshing = true;
+        isRefreshWanted = false;
+        refreshFrom = null;
+        loop.defer(() -> refresh(from, now() + Limits.CONNECT_TIMEOUT, error -> {
+            loop.schedule(now() + Limits.REFRESH_INTERVAL, () -> {
+                isRefreshing = false;
+                if (isRefreshWanted) {
+                    refreshSoon(null);
+                }
+            });
+        }));
+    }
+
+    /** Fetches the topology. {@code caller} gets null after a success. */
+    void refresh(Peer first, long deadline, Consumer<RondoException> caller) {
+        Set<Peer> route = new LinkedHashSet<>(first == null ? List.of() : List.of(first));
+        route.addAll(route(topology.vnode(ThreadLocalRandom.current().nextLong())));
+        refreshAmong(new ArrayList<>(route), deadline, caller);
+    }
+
+    /** Looks up a keyspace, and refreshes the topology if that lacks it. */
+    void withKeyspace(String name, long deadline, Consumer<KeyspaceInfo> caller, Consumer<RondoException> onError) {
+        KeyspaceInfo known = topology.keyspaces.get(name);
+        if (known != null) {
+            caller.accept(known);
+            return;
+        }
+        refresh(null, deadline, error -> {
+            if (topology.keyspaces.containsKey(name)) {
+                caller.accept(topology.keyspaces.get(name));
+            } else {
+                onError.accept(error != null ? error : RondoException.refusal(ErrorKind.UNKNOWN_KEYSPACE));
+            }
+        });
+    }
+
+    /** Returns the delay before the next attempt, or {@link RetryPolicy#NEVER}. */
+    long retryDelay(RondoException error, boolean isRepeatable, int attempt, long deadline) {
+        long delay = retries.delay(error, isRepeatable, attempt, now(), deadline);
+        if (delay != RetryPolicy.NEVER) {
+            report(listener -> listener.onRetry(error));
+        }
+        return delay;
+    }
+
+    void report(Consumer<ClientListener> event) {
+        try {
+            if (settings.listener != null) {
+                event.accept(settings.listener);
+            }
+        } catch (RuntimeException error) {
+            LOG.log(Level.WARNING, "the client's listener has failed", error);
+        }
+    }
+
+    private void refreshAmong(List<Peer> route, long deadline, Consumer<RondoException> caller) {
+        Request<Topology> request =
+                new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 1, (body, at) -> new Topology(body));
+        Race.start(
+                this, request, Aim.ordered(route, 0, new Aim.Preference(0, null, 0), hedging), () -> false, reply -> {
+                    if (reply.error() == null) {
+                        learn(reply.connection().clusterId, reply.value());
+                    } else if (route.remove(reply.peer()) && !route.isEmpty() && now() < deadline && !isClosed) {
+                        refreshAmong(route, deadline, caller);
+                        return;
+                    }
+                    caller.accept(reply.error());
+                });
+    }
+
+    /** Returns the nodes to try for a vnode: its preference list, then other members, then the seeds. */
+    private List<Peer> route(int vnode) {
+        Set<Peer> route = new LinkedHashSet<>();
+        topology.preferenceList(vnode).forEach(index -> route.add(peerOf(topology.members.get(index))));
+        for (int i = 0; i < topology.members.size() && route.size() < Limits.REPLICAS_MAX; i++) {
+            route.add(peerOf(topology.members.get(i)));
+        }
+        route.addAll(seeds);
+        route.remove(null);
+        return new ArrayList<>(route);
+    }
+
+    private void onStopped() {
+        isClosed = true;
+        calls.forEach((future, mayWrite) -> future.completeExceptionally(closed().withOutcomeUnknown(mayWrite)));
+        while (!connections.isEmpty()) {
+            connections.iterator().next().fail(closed().withOutcomeUnknown(true));
+        }
+        blocking.shutdown();
+    }
+}

@@ -1,0 +1,35 @@
+package rondo.client;
+
+/**
+ * An event of a feed. A {@link KeyState} may be repeated.
+ *
+ * @param <K> the type of keys
+ * @param <V> the type of values
+ */
+public sealed interface FeedEvent<K, V> permits KeyState, FeedEvent.Reset, FeedEvent.Loaded, FeedEvent.Progress {
+    /**
+     * A listing of all keys begins: at the start, or because the cursor has expired.
+     *
+     * @param <K> the type of keys
+     * @param <V> the type of values
+     */
+    record Reset<K, V>() implements FeedEvent<K, V> {}
+
+    /**
+     * The listing has ended. Keys without an event since {@link Reset} are absent.
+     *
+     * @param <K> the type of keys
+     * @param <V> the type of values
+     * @param cursor may be stored once the earlier events have taken effect
+     */
+    record Loaded<K, V>(String cursor) implements FeedEvent<K, V> {}
+
+    /**
+     * A later cursor.
+     *
+     * @param <K> the type of keys
+     * @param <V> the type of values
+     * @param cursor may be stored once the earlier events have taken effect
+     */
+    record Progress<K, V>(String cursor) implements FeedEvent<K, V> {}
+}

@@ -1,0 +1,277 @@
+package rondo.client;
+
+import java.math.BigInteger;
+import java.nio.ByteBuffer;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.function.Predicate;
+import rondo.client.FeedCursor.Watermark;
+
+/**
+ * Follows every shard of every member.
+ *
+ * <pre>
+ * STARTING ──enough shards have a watermark──► LISTING ──Loaded──► FOLLOWING ◄── with a cursor
+ *     ▲                                           │                    │
+ *     ╰───────────────Reset: the floor has expired┴────────────────────╯
+ * </pre>
+ *
+ * A stream polls again only when all keys of its last reply are read. Only then does its watermark advance.
+ */
+final class FeedFollower extends Follower {
+    // Statuses of a reply.
+    private static final int PARTIAL = 1;
+    private static final int COMPLETE = 2;
+    private static final int EXPIRED = 3;
+    private static final int RECREATED = 4;
+
+    private enum Stage { STARTING, LISTING, FOLLOWING }
+
+    /** The encoded keyspace, prefix and token range. */
+    private final byte[] selection;
+    private final long createdAt = EventLoop.now();
+    /** The digests of recently read keys, the oldest first. */
+    private final Map<ByteBuffer, Digests> states = new LinkedHashMap<>();
+    private long statesBytes;
+    private Stage stage = Stage.FOLLOWING;
+    private boolean lists;
+    private FeedCursor resume;
+    /** A watermark that all members of one epoch have reached. */
+    private Watermark floor = new Watermark(0, 0);
+    private boolean hasAdvanced;
+    private long progressAt;
+
+    private record Digests(long stored, long live) {}
+
+    private record ShardId(long node, int shard, int shards) {}
+
+    private static final class FeedStream extends Stream {
+        final ShardId id;
+        final boolean isListing;
+        /** The watermark of the last reply, and the latest one whose keys are all read. Null before the first. */
+        Watermark ahead;
+        Watermark done;
+        /** The epoch of the last complete reply. Long polls would delay the first one of an epoch. */
+        long completeIn;
+
+        FeedStream(int member, ShardId id, boolean isListing, Watermark start) {
+            super(member, id.shard);
+            this.id = id;
+            this.isListing = isListing;
+            ahead = start;
+            done = start;
+        }
+    }
+
+    FeedFollower(Cluster cluster, Options options, byte[] prefix, FeedOptions wanted) {
+        super(cluster, options);
+        Operation.checkPrefix(prefix);
+        BigInteger highest = BigInteger.ONE.shiftLeft(128).subtract(BigInteger.ONE);
+        BigInteger size = highest.divide(BigInteger.valueOf(wanted.parts)).add(BigInteger.ONE);
+        BigInteger first = size.multiply(BigInteger.valueOf(wanted.part));
+        BigInteger last = wanted.part + 1 == wanted.parts ? highest : first.add(size).subtract(BigInteger.ONE);
+        Encoder out = new Encoder().sized(Codec.utf8(options.keyspace())).sized(prefix);
+        List.of(first, last).forEach(token -> out.u64(token.longValue()).u64(token.shiftRight(64).longValue()));
+        selection = out.toArray();
+        resume = wanted.cursor;
+        if (resume == null) {
+            restart(wanted.lists);
+        } else {
+            floor = resume.floor();
+        }
+    }
+
+    @Override
+    RondoException turn(long now) {
+        if (resume != null && (resume.clusterId() != cluster.id || resume.selection() != Xxh3.sum64(selection))) {
+            String reason = "the cursor belongs to another cluster, keyspace, prefix or part: start without it";
+            fatal = new RondoException(ErrorKind.REJECTED, reason);
+            return null;
+        }
+        if (cluster.topology.epoch < floor.epoch()) {
+            // The cursor comes from a client with a later topology.
+            cluster.refreshSoon(null);
+            isDue(now + Limits.REFRESH_INTERVAL, now);
+            return now - createdAt < options.timeout() ? null : RondoException.refusal(ErrorKind.EPOCH_TOO_OLD);
+        }
+        if (reroute()) {
+            createStreams();
+        }
+        if (fatal != null) {
+            return null;
+        }
+        advance(now);
+        RondoException stalled = null;
+        Set<Integer> down = new HashSet<>();
+        for (FeedStream stream : feedStreams()) {
+            RondoException error = downBy(stream, now);
+            stalled = error != null && down.add(stream.member) && down.size() > copies / 2 ? error : stalled;
+            if (stream.unread.isEmpty() && mayPoll(stream, now)) {
+                pollFeed(stream);
+            }
+        }
+        return stalled;
+    }
+
+    @Override
+    boolean onState(ByteBuffer key, State state) {
+        Digests old = states.put(key, new Digests(state.digest(), state.liveDigest()));
+        if (old == null || old.live != state.liveDigest()) {
+            emit(key, state);
+        }
+        statesBytes += old == null ? Limits.FEED_STATE_BYTES + key.capacity() : 0;
+        for (var oldest = states.keySet().iterator(); statesBytes > Limits.FEED_STATES_BYTES_MAX; oldest.remove()) {
+            statesBytes -= Limits.FEED_STATE_BYTES + oldest.next().capacity();
+        }
+        return true;
+    }
+
+    private void restart(boolean withListing) {
+        dropStreams(stream -> true);
+        stage = Stage.STARTING;
+        lists = withListing;
+        routed = null;
+        states.clear();
+        statesBytes = 0;
+        if (lists) {
+            events.add(new FeedEvent.Reset<>());
+        }
+    }
+
+    /** Drops all positions, because a scan that continued from one would miss the vnodes that a shard gains. */
+    private void createStreams() {
+        Map<ShardId, Watermark> known = new HashMap<>();
+        feedStreams().stream().filter(stream -> !stream.isListing).forEach(stream -> known.put(stream.id, stream.done));
+        dropStreams(stream -> true);
+        for (int member = 0; member < routed.members.size(); member++) {
+            for (int shard = 0; shard < shardsOf(member); shard++) {
+                ShardId id = new ShardId(routed.members.get(member).id(), shard, shardsOf(member));
+                Watermark start = known.getOrDefault(id, stage == Stage.STARTING ? null : floor);
+                streams.add(new FeedStream(member, id, false, resume != null ? resume.watermarkOf(id.node) : start));
+            }
+        }
+        resume = null;
+        if (stage == Stage.LISTING) {
+            addListings();
+        }
+    }
+
+    private void addListings() {
+        feedStreams().forEach(stream -> streams.add(new FeedStream(stream.member, stream.id, true, null)));
+    }
+
+    /** Moves watermarks, floor and stage past all replies whose keys are read. */
+    private void advance(long now) {
+        Watermark lowest = new Watermark(Long.MAX_VALUE, Long.MAX_VALUE);
+        boolean isOneEpoch = true;
+        for (FeedStream stream : feedStreams()) {
+            if (stream.isListing) {
+                continue;
+            }
+            if (stream.unread.isEmpty() && !Objects.equals(stream.done, stream.ahead)) {
+                stream.done = stream.ahead;
+                hasAdvanced = true;
+            }
+            isOneEpoch &= stream.done != null && stream.done.epoch() == routed.epoch;
+            if (stream.done != null) {
+                lowest = new Watermark(
+                        Math.min(lowest.epoch(), stream.done.epoch()), Math.min(lowest.time(), stream.done.time()));
+            }
+        }
+        floor = isOneEpoch ? lowest : floor;
+        if (stage == Stage.STARTING && mayLeaveOut(stream -> stream.done == null)) {
+            floor = lowest;
+            feedStreams().stream().filter(stream -> stream.done == null).forEach(stream -> {
+                stream.position = new byte[0];
+                stream.ahead = floor;
+                stream.done = floor;
+            });
+            stage = lists ? Stage.LISTING : Stage.FOLLOWING;
+            if (lists) {
+                addListings();
+            }
+        }
+        if (stage == Stage.LISTING
+                && mayLeaveOut(stream -> stream.isListing && (stream.completeIn == 0 || !stream.unread.isEmpty()))) {
+            stage = Stage.FOLLOWING;
+            dropStreams(stream -> ((FeedStream) stream).isListing);
+            events.add(new FeedEvent.Loaded<>(cursor()));
+        }
+        if (stage == Stage.FOLLOWING && hasAdvanced && isDue(progressAt, now)) {
+            hasAdvanced = false;
+            progressAt = now + Limits.PROGRESS_INTERVAL;
+            events.add(new FeedEvent.Progress<>(cursor()));
+        }
+    }
+
+    /**
+     * True if the streams that match are all failing, and belong to so few members that each majority of a key's
+     * replicas includes another one.
+     */
+    private boolean mayLeaveOut(Predicate<FeedStream> matches) {
+        List<FeedStream> open = feedStreams().stream().filter(matches).toList();
+        return open.stream().allMatch(Stream::isFailing)
+                && open.stream().map(stream -> stream.member).distinct().count() <= copies / 2;
+    }
+
+    private void pollFeed(FeedStream stream) {
+        int bytes = Math.min(
+                Math.max(Limits.FEED_BYTES / streams.size(), Limits.FEED_REPLY_BYTES_MIN), Limits.FEED_REPLY_BYTES_MAX);
+        Encoder filter = new Encoder().u8(2).bytes(selection);
+        filter.u32(stream.id.node).u16(stream.shard).u16(stream.id.shards).u32(bytes);
+        if (stream.isListing) {
+            if (stream.completeIn == 0) {
+                poll(stream, 0, filter.u8(2), changes -> onChanges(stream, changes, false));
+            }
+        } else if (stream.ahead == null) {
+            poll(stream, Limits.BACKOFF_FIRST, filter.u8(1), changes -> {
+                if (stage == Stage.STARTING) {
+                    onChanges(stream, changes, true);
+                } else {
+                    // The stream was left out of the start. This later position would skip the changes since the floor.
+                    stream.position = new byte[0];
+                }
+            });
+        } else if (stage != Stage.STARTING) {
+            filter.u8(3).u64(stream.ahead.epoch()).u64(stream.ahead.time()).u64(floor.time());
+            poll(stream, stream.completeIn == routed.epoch ? Limits.POLL_WAIT : 0, filter,
+                    changes -> onChanges(stream, changes, false));
+        }
+    }
+
+    private void onChanges(FeedStream stream, Changes changes, boolean isFirst) {
+        switch (changes.status()) {
+            case PARTIAL, COMPLETE -> {
+                stream.completeIn = changes.status() == COMPLETE && !isFirst ? changes.epoch() : stream.completeIn;
+                stream.ahead =
+                        changes.watermark() != 0 ? new Watermark(changes.epoch(), changes.watermark()) : stream.ahead;
+                changes.digests().forEach((key, digest) -> {
+                    Digests known = states.get(key);
+                    boolean isKnown = known != null && (stream.isListing || known.stored == digest);
+                    notify(stream, key, stream.isListing ? null : digest, isKnown);
+                });
+            }
+            case EXPIRED -> restart(true);
+            case RECREATED ->
+                fatal = new RondoException(
+                        ErrorKind.REJECTED, "the keyspace was created again: start without a cursor");
+            default ->
+                fatal = new RondoException(ErrorKind.PROTOCOL, "a reply to a feed has the status " + changes.status());
+        }
+    }
+
+    private String cursor() {
+        Map<Long, Long> times = new HashMap<>();
+        feedStreams().forEach(stream -> times.merge(stream.id.node, stream.done.time(), Math::min));
+        return FeedCursor.of(cluster.id, Xxh3.sum64(selection), floor, times).toString();
+    }
+
+    private List<FeedStream> feedStreams() {
+        return streams.stream().map(FeedStream.class::cast).toList();
+    }
+}

@@ -1,0 +1,110 @@
+package rondo.client;
+
+/** The client's limits. Times are nanoseconds. */
+final class Limits {
+    static final long MILLISECOND = 1_000_000;
+    static final long SECOND = 1000 * MILLISECOND;
+
+    // Limits of the protocol.
+    static final int FRAME_BODY_BYTES_MAX = 8 << 20;
+    static final int KEYSPACE_BYTES_MAX = 64;
+    static final int KEY_BYTES_MAX = 4096;
+    static final int VALUE_BYTES_MAX = 1 << 20;
+    static final int CONTEXT_BYTES_MAX = 16448;
+    static final int USER_BYTES_MAX = 64;
+    static final int PASSWORD_BYTES_MAX = 256;
+    static final int BATCH_ITEMS_MAX = 1024;
+    static final int REPLICAS_MAX = 16;
+    static final int WATCH_KEYS_MAX = 1024;
+    static final int WATCH_KEYS_BYTES_MAX = 256 << 10;
+    static final long TIMEOUT_MAX = 60 * SECOND;
+
+    /** Calls in progress per client. Further ones fail at once, because asynchronous callers do not wait. */
+    static final int CALLS_MAX = 1 << 16;
+    /** Tasks that the I/O thread runs before it looks at its sockets again. */
+    static final int TASKS_PER_TURN_MAX = 1024;
+    /** Unanswered requests and unwritten bytes per connection. Further requests wait until their timeout. */
+    static final int UNANSWERED_MAX = 2048;
+    static final int UNWRITTEN_BYTES_MAX = 1 << 20;
+    /** Bytes per read or write of a socket, and the largest buffer that an idle connection keeps. */
+    static final int BUFFER_BYTES = 64 << 10;
+    /** Time for name resolution, TCP, TLS and HELLO together. */
+    static final long CONNECT_TIMEOUT = 2 * SECOND;
+    /** A reply is awaited this long after the deadline, because the node's own timeout reply says more. */
+    static final long ANSWER_GRACE = 250 * MILLISECOND;
+    /** A connection is closed when a reply is this late and nothing has arrived for this long. */
+    static final long SILENCE_MAX = 2 * SECOND;
+    /** Interval of the pings that measure a node's clock, which drifts by up to 5 ms meanwhile. */
+    static final long CLOCK_AGE_MAX = 5 * SECOND;
+    /** How often a node that is down, or has refused the login, is tried again. */
+    static final long RECONNECT_INTERVAL = SECOND;
+    /** Minimum time between two background refreshes of the topology. */
+    static final long REFRESH_INTERVAL = 100 * MILLISECOND;
+    /** Long polls per connection, below the node's limit of 1,024 requests so that pings still pass. */
+    static final int POLLS_PER_CONNECTION_MAX = 896;
+    /** Connections for long polls per shard: enough for all watches that a shard accepts. */
+    static final int POLL_CONNECTIONS_MAX = 32;
+
+    static final long TIMEOUT_DEFAULT = 5 * SECOND;
+    static final int ATTEMPTS_MAX = 16;
+    /** Bounds of the random delay before a retry, which doubles with each attempt. */
+    static final long BACKOFF_FIRST = 10 * MILLISECOND;
+    static final long BACKOFF_MAX = SECOND;
+    /** The retry budget. Its capacity is large because a node's failure fails all requests in flight at once. */
+    static final int CALLS_PER_RETRY = 5;
+    static final int RETRIES_PER_SECOND = 10;
+    static final int RETRIES_SAVED_MAX = 4096;
+    /** Bytes of items per batch frame, well below the frame limit. */
+    static final int BATCH_BYTES_MAX = FRAME_BODY_BYTES_MAX / 4;
+    static final int PAGE_KEYS = 1000;
+    /** Bounds of the random delay after an update has lost a conflict. They are short, so that it is not starved. */
+    static final long CONFLICT_BACKOFF_FIRST = 2 * MILLISECOND;
+    static final long CONFLICT_BACKOFF_MAX = 64 * MILLISECOND;
+
+    // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
+    static final long HEDGE_DELAY_MIN = 2 * MILLISECOND;
+    static final long HEDGE_DELAY_MAX = 8 * MILLISECOND;
+    static final long BATCH_HEDGE_DELAY_MAX = 250 * MILLISECOND;
+    static final int HEDGE_SAMPLES = 256;
+    static final long LATENCY_STEP = MILLISECOND / 4;
+    static final int GETS_PER_HEDGE = 20;
+    static final int HEDGES_SAVED_MAX = 10;
+    static final long WRITE_OVERDUE_AFTER = 50 * MILLISECOND;
+    static final long SILENT_AFTER = 50 * MILLISECOND;
+
+    /** A holder gives up this long before its lease ends, because a node with a fast clock may expire it early. */
+    static final long LEASE_MARGIN = SECOND;
+    static final long LEASE_MIN = 2 * SECOND;
+    static final long LEASE_MAX = 24 * 3600 * SECOND;
+    /** A waiter that dies delays the others by at most its TTL. One renewal may fail within that time. */
+    static final long LOCK_WAITER_TTL = 5 * SECOND;
+    static final long LOCK_WAITER_RENEWAL = 2 * SECOND;
+    /** The tail of a queue whose last waiter has died expires after this time. */
+    static final long LOCK_QUEUE_TTL = 24 * 3600 * SECOND;
+    /** Longest pause of a waiter after a failure, or between polls of a key that cannot be watched. */
+    static final long LOCK_PAUSE_MAX = 250 * MILLISECOND;
+
+    /** How long a shard holds a long poll without a change. */
+    static final long POLL_WAIT = 10 * SECOND;
+    /** Reads in flight per shard. With values of 1 MiB this bounds the memory of undelivered events. */
+    static final int READS_PER_SHARD_MAX = 16;
+    /** A read that takes this long is replaced by one at another replica. The time doubles with each replacement. */
+    static final long READ_SLOW_AFTER = 250 * MILLISECOND;
+    /** A value that expires later is read again after this time, because the clocks drift apart. */
+    static final long EXPIRY_READ_WITHIN = 600 * SECOND;
+    /** Bytes of notifications that a feed asks all shards for together, and the bounds for one shard. */
+    static final int FEED_BYTES = 2 << 20;
+    static final int FEED_REPLY_BYTES_MIN = 4 << 10;
+    static final int FEED_REPLY_BYTES_MAX = 64 << 10;
+    /** A feed remembers the states of recent keys, to skip the reports of further replicas. */
+    static final int FEED_STATES_BYTES_MAX = 8 << 20;
+    static final int FEED_STATE_BYTES = 128;
+    /** Minimum time between two progress events. */
+    static final long PROGRESS_INTERVAL = 200 * MILLISECOND;
+    /** A cursor has separate times for at most this many members that lag by more than {@link #CURSOR_LAG}. */
+    static final int CURSOR_BEHIND_MAX = 8;
+    /** Two seconds, in 65,536ths of a millisecond. */
+    static final long CURSOR_LAG = 2000L << 16;
+
+    private Limits() {}
+}

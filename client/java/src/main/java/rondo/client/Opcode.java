@@ -1,0 +1,56 @@
+package rondo.client;
+
+/** The requests of the protocol. */
+enum Opcode {
+    HELLO(0x01, 0x41, 1),
+    PING(0x02, 0x42, 1),
+    TOPOLOGY(0x03, 0x43, 1),
+    GET(0x10, 0x50, 1),
+    PUT(0x11, 0x50, 1),
+    DELETE(0x12, 0x50, 1),
+    CHANGE(0x13, 0x50, 1),
+    KEYS(0x14, 0x51, 2),
+    CHANGES(0x15, 0x52, 3),
+    WATCH_GET(0x16, 0x53, 3),
+    BATCH_GET(0x18, 0x58, 1),
+    BATCH_PUT(0x19, 0x58, 1),
+    BATCH_DELETE(0x1a, 0x58, 1),
+    BATCH_CHANGE(0x1b, 0x58, 1);
+
+    static final int DATA_REPLY = 0x50;
+    static final int ERROR = 0x7f;
+
+    final int code;
+    final int reply;
+    /** The first protocol version that has the request. */
+    final int since;
+
+    Opcode(int code, int reply, int since) {
+        this.code = code;
+        this.reply = reply;
+        this.since = since;
+    }
+
+    Opcode batched() {
+        return switch (this) {
+            case GET -> BATCH_GET;
+            case PUT -> BATCH_PUT;
+            case DELETE -> BATCH_DELETE;
+            case CHANGE -> BATCH_CHANGE;
+            default -> throw new AssertionError(this);
+        };
+    }
+
+    boolean isWrite() {
+        return PUT.code <= (code & ~8) && (code & ~8) <= CHANGE.code;
+    }
+
+    boolean isRefusable() {
+        return code >= GET.code;
+    }
+
+    /** True if the body begins with options, and so has a deadline at offset 4. */
+    boolean hasOptions() {
+        return isRefusable() && this != CHANGES;
+    }
+}

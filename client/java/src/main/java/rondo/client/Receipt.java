@@ -1,0 +1,17 @@
+package rondo.client;
+
+/**
+ * How a request was executed.
+ *
+ * @param epoch the epoch of the topology
+ * @param coordinator the number of the coordinating node
+ * @param replicas N
+ * @param required R or W
+ * @param answered the replicas that had answered by the time of the reply
+ * @param isStrict whether only the key's own replicas counted
+ */
+public record Receipt(long epoch, long coordinator, int replicas, int required, int answered, boolean isStrict) {
+    static Receipt decode(Decoder in) throws Decoder.Malformed {
+        return new Receipt(in.u64(), in.u32(), in.u8(), in.u8(), in.u8(), (in.u8() & 1) != 0);
+    }
+}

@@ -1,0 +1,55 @@
+package rondo.client;
+
+import java.util.concurrent.ThreadLocalRandom;
+import rondo.client.ErrorKind.Retry;
+
+/** Decides on retries. A token bucket limits those of all calls, because retry storms prolong an overload. */
+final class RetryPolicy {
+    static final long NEVER = -1;
+
+    final int attemptsMax;
+    private double retries = Limits.RETRIES_SAVED_MAX / 4;
+    private long filledAt;
+
+    RetryPolicy(int attemptsMax, long now) {
+        this.attemptsMax = attemptsMax;
+        this.filledAt = now;
+    }
+
+    static long doubled(long first, int times, long limit) {
+        return Math.min(first << Math.min(times, 20), limit);
+    }
+
+    static long jittered(long first, int times, long limit) {
+        return ThreadLocalRandom.current().nextLong(doubled(first, times, limit));
+    }
+
+    void onCall() {
+        earn(1.0 / Limits.CALLS_PER_RETRY);
+    }
+
+    /** Returns the delay before the next attempt, or {@link #NEVER}. Attempts count from 1. */
+    long delay(RondoException error, boolean isRepeatable, int attempt, long now, long deadline) {
+        Retry retry = error.kind().retry;
+        if (retry == Retry.NEVER || error.isOutcomeUnknown() && !isRepeatable || attempt >= attemptsMax) {
+            return NEVER;
+        }
+        long backoff =
+                Math.max(jittered(Limits.BACKOFF_FIRST, attempt - 1, Limits.BACKOFF_MAX), error.retryAfter().toNanos());
+        long delay = retry == Retry.LATER || attempt > 1 ? backoff : 0;
+        boolean isFree = retry == Retry.FREE && attempt == 1;
+        return now + delay < deadline && (isFree || withdraw(now)) ? delay : NEVER;
+    }
+
+    private boolean withdraw(long now) {
+        earn((double) (now - filledAt) / Limits.SECOND * Limits.RETRIES_PER_SECOND);
+        filledAt = now;
+        boolean hasBudget = retries >= 1;
+        retries -= hasBudget ? 1 : 0;
+        return hasBudget;
+    }
+
+    private void earn(double amount) {
+        retries = Math.min(retries + amount, Limits.RETRIES_SAVED_MAX);
+    }
+}

@@ -1,0 +1,72 @@
+package rondo.client;
+
+import java.time.Duration;
+
+/** A failed call. {@link #isOutcomeUnknown} says whether a write may have happened. */
+public final class RondoException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    /** The kind of failure. */
+    private final ErrorKind kind;
+    /** The message without the note on the outcome. */
+    private final String reason;
+    /** Whether a write may have happened. */
+    private final boolean isOutcomeUnknown;
+    /** The delay that the node asked for, in nanoseconds. */
+    private final long retryAfter;
+
+    RondoException(ErrorKind kind, String reason) {
+        this(kind, reason, null, false, 0);
+    }
+
+    RondoException(ErrorKind kind, String reason, Throwable cause) {
+        this(kind, reason + ": " + cause.getMessage(), cause, false, 0);
+    }
+
+    private RondoException(ErrorKind kind, String reason, Throwable cause, boolean isOutcomeUnknown, long retryAfter) {
+        super(isOutcomeUnknown ? reason + "; the write may have happened" : reason, cause);
+        this.kind = kind;
+        this.reason = reason;
+        this.isOutcomeUnknown = isOutcomeUnknown;
+        this.retryAfter = retryAfter;
+    }
+
+    static RondoException refusal(ErrorKind kind) {
+        return new RondoException(kind, "refused: " + kind.refusal);
+    }
+
+    static RondoException refusal(ErrorKind kind, String address, long retryAfter) {
+        return new RondoException(kind, address + ": refused: " + kind.refusal, null, false, retryAfter);
+    }
+
+    static void check(boolean isValid, String format, Object found) {
+        if (!isValid) {
+            throw new RondoException(ErrorKind.BAD_INPUT, format.formatted(found));
+        }
+    }
+
+    /** {@return the kind of failure} */
+    public ErrorKind kind() {
+        return kind;
+    }
+
+    /** {@return true if a write may have happened or may still happen, and false if nothing has changed} */
+    public boolean isOutcomeUnknown() {
+        return isOutcomeUnknown;
+    }
+
+    /** {@return whether the same call may succeed later} After an unknown outcome, a retry may write twice. */
+    public boolean isRetryable() {
+        return kind.retry != ErrorKind.Retry.NEVER;
+    }
+
+    /** {@return the delay that the node asked for before a retry, or zero} */
+    public Duration retryAfter() {
+        return Duration.ofNanos(retryAfter);
+    }
+
+    /** Returns a copy, which has the stack trace of the current thread. */
+    RondoException withOutcomeUnknown(boolean isUnknown) {
+        return new RondoException(kind, reason, getCause(), isUnknown, retryAfter);
+    }
+}

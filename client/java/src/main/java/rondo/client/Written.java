@@ -1,0 +1,10 @@
+package rondo.client;
+
+/**
+ * The result of a put or delete, which is on disk at W nodes.
+ *
+ * @param version covers all values of the key; with several siblings, read and merge them before you write with it
+ * @param siblings the number of values that the key has after the write
+ * @param receipt how the write was executed
+ */
+public record Written(Version version, int siblings, Receipt receipt) {}
