@@ -1,0 +1,108 @@
+"""A cluster of real nodes, which is started when a scenario first needs it."""
+
+import ctypes
+import http.client
+import signal
+import subprocess
+import tempfile
+from pathlib import Path
+
+from adapter import PATIENCE, Failure, eventually, require
+from scripted import HOST
+
+SETTINGS = """vnode-bits = 5
+cache-mib = 16
+filter-mib = 16
+[[keyspace]]
+name = "carts"
+policy = "siblings"
+[[keyspace]]
+name = "registers"
+policy = "register"
+"""
+FOUNDERS = 3
+PR_SET_PDEATHSIG = 1
+_prctl = ctypes.CDLL(None).prctl
+
+
+class RealCluster:
+    def __init__(self, program: Path) -> None:
+        self._program = program
+        self._directory = tempfile.TemporaryDirectory(prefix="rondo-conformance-")
+        self.path = Path(self._directory.name)
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def address(self, node: int, offset: int = 0) -> str:
+        return f"{HOST}:{7600 + 10 * node + offset}"
+
+    def ensure_healthy(self) -> None:
+        """Founds the cluster, or undoes what an earlier scenario has done to its founders."""
+        is_new = not self._processes
+        (self.path / "rondo.toml").write_text(SETTINGS)
+        for node in range(FOUNDERS):
+            self.start(node)
+        if is_new:
+            eventually(lambda: self.command(["cluster", "init"]), pause=0.2)
+        for node in range(FOUNDERS):
+            self.await_health(node)
+
+    def start(self, node: int) -> None:
+        """Starts a node, or continues one that hangs."""
+        if node in self._processes and self._processes[node].poll() is None:
+            return self.signal(node, signal.SIGCONT)
+        arguments = [str(self._program), "serve", "--config=rondo.toml", "--shards=2", "--redis-listen="]
+        arguments += [f"--name=n{node}", f"--rack=r{node}", f"--data=n{node}"]
+        arguments += ["--join=" + ",".join(self.address(founder, 1) for founder in range(FOUNDERS))]
+        for offset, flag in enumerate(["listen", "peer-listen", "admin-listen", "http-listen"]):
+            arguments.append(f"--{flag}={self.address(node, offset)}")
+        with (self.path / f"n{node}.log").open("ab") as log:
+            # The node must not outlive a runner that is killed.
+            self._processes[node] = subprocess.Popen(
+                arguments,
+                cwd=self.path,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                preexec_fn=lambda: _prctl(PR_SET_PDEATHSIG, signal.SIGKILL),
+            )
+
+    def signal(self, node: int, number: signal.Signals) -> None:
+        self._processes[node].send_signal(number)
+        if number == signal.SIGKILL:
+            self._processes[node].wait()
+
+    def await_health(self, node: int) -> None:
+        def check(path: str, expected: bytes) -> None:
+            connection = http.client.HTTPConnection(self.address(node, 2), timeout=PATIENCE)
+            try:
+                connection.request("GET", path)
+                answer = connection.getresponse().read()
+            except (OSError, http.client.HTTPException) as error:
+                answer = str(error).encode()
+            finally:
+                connection.close()
+            logs = "".join(f"\n{log.name}:\n{log.read_text()[-1500:]}" for log in sorted(self.path.glob("*.log")))
+            require(answer == expected, f"{path} of n{node}: {answer!r}{logs}")
+
+        eventually(lambda: check("/health/ready", b"ready\n"), pause=0.1)
+        eventually(lambda: check("/health/in-sync", b"in sync\n"), pause=0.1)
+
+    def await_end(self, node: int) -> None:
+        eventually(lambda: require(self._processes[node].poll() is not None, f"n{node} is still running"))
+
+    def command(self, words: list[str]) -> bytes:
+        """Runs `rondo` against the first node, and returns its output."""
+        environment = {"RONDO_ADDR": self.address(0), "RONDO_ADMIN": str(self.path / "n0/admin.sock")}
+        try:
+            ended = subprocess.run(
+                [str(self._program), *words], cwd=self.path, env=environment, capture_output=True, timeout=PATIENCE
+            )
+        except subprocess.TimeoutExpired as error:
+            raise Failure(str(error)) from None
+        require(ended.returncode == 0, f"rondo {' '.join(words)[:200]}: {(ended.stdout + ended.stderr).decode()}")
+        return ended.stdout
+
+    def close(self) -> None:
+        for node in self._processes:
+            self.signal(node, signal.SIGKILL)
+        self._directory.cleanup()

@@ -1,0 +1,223 @@
+"""Nodes that store nothing, record all requests, and reply as a scenario tells them."""
+
+import contextlib
+import os
+import random
+import socket
+import struct
+import threading
+import time
+from dataclasses import dataclass, field
+
+from frames import BATCH_REPLY, DATA_REPLY, ERROR, NAMES, frame, golden, text, token_vectors
+
+# An address of this process alone, so that no other program takes over a port that a scenario has closed.
+HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
+VNODE_BITS = 10
+RACKS = "xxyyz"
+# The low 32 bits of XXH3-64 of the names n0 to n4.
+NODE_IDS = [0xD91CF0E9, 0xD4B49B94, 0xCCBF4E82, 0xBD1CAC73, 0x777516A1]
+
+
+@dataclass
+class Request:
+    node: int
+    shard: int
+    name: str
+    body: bytes
+    # The node's clock at the arrival, in milliseconds.
+    clock: int
+
+
+@dataclass
+class Node:
+    listener: socket.socket
+    address: str
+    connections: list[socket.socket] = field(default_factory=list)
+    is_hung: bool = False
+
+
+class ScriptedCluster:
+    def __init__(self, nodes: int, shards: int, version: int) -> None:
+        self.shards, self.version, self.epoch = shards, version, 1
+        self.requests: list[Request] = []
+        self.violations: list[str] = []
+        # By the name of a request: what happens to the next ones, and to all later ones.
+        self.next: dict[str, list[list[str]]] = {}
+        self.always: dict[str, list[str]] = {}
+        self.held: list[tuple[socket.socket, bytes]] = []
+        self.members = list(range(nodes))
+        self.owners = random.Random(1).choices(self.members, k=1 << VNODE_BITS)
+        self._began = time.monotonic()
+        self._lock = threading.RLock()
+        self.nodes = [self.listen(index) for index in self.members]
+
+    def listen(self, index: int) -> Node:
+        listener = socket.create_server((HOST, 0))
+        node = Node(listener, f"{HOST}:{listener.getsockname()[1]}")
+        threading.Thread(target=self._accept, args=(index, node), daemon=True).start()
+        return node
+
+    def kill(self, index: int) -> None:
+        with self._lock:
+            node = self.nodes[index]
+            for open_socket in [node.listener, *node.connections]:
+                shut(open_socket)
+            node.listener.close()
+
+    def leave(self, index: int) -> None:
+        with self._lock:
+            self.members.remove(index)
+            self.owners = random.Random(2).choices(self.members, k=1 << VNODE_BITS)
+            self.epoch += 1
+
+    def release(self) -> None:
+        """Sends the held replies, the last one first."""
+        with self._lock:
+            while self.held:
+                connection, reply = self.held.pop()
+                with contextlib.suppress(OSError):
+                    connection.sendall(reply)
+
+    def preference_list(self, vnode: int) -> list[int]:
+        met = list(dict.fromkeys(self.owners[vnode:] + self.owners[:vnode]))
+        first = [node for i, node in enumerate(met) if RACKS[node] not in [RACKS[other] for other in met[:i]]]
+        return first + [node for node in met if node not in first]
+
+    def clock(self) -> int:
+        """The clock is beyond 32 bits, which deadlines drop."""
+        return 2**32 - 20_000 + int((time.monotonic() - self._began) * 1000)
+
+    def _accept(self, index: int, node: Node) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                connection, _ = node.listener.accept()
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                with self._lock:
+                    node.connections.append(connection)
+                    if node.listener.fileno() < 0:
+                        shut(connection)
+                threading.Thread(target=self._serve, args=(index, node, connection), daemon=True).start()
+
+    def _serve(self, index: int, node: Node, connection: socket.socket) -> None:
+        shard = 0
+        with contextlib.suppress(OSError), connection, connection.makefile("rb") as stream:
+            while len(header := stream.read(20)) == 20:
+                opcode, length, number = struct.unpack_from("<BII", header, 3)
+                if len(body := stream.read(length)) < length:
+                    return
+                if opcode not in NAMES or frame(opcode, number, body) != header + body:
+                    self.violations.append(f"an invalid frame with the header {header.hex()}")
+                    return
+                if NAMES[opcode] == "HELLO":
+                    shard = int.from_bytes(body[2:4], "little") % self.shards
+                with self._lock:
+                    request = Request(index, shard, NAMES[opcode], body, self.clock())
+                    self.requests.append(request)
+                    if not node.is_hung:
+                        self._reply(connection, request, number)
+
+    def _reply(self, connection: socket.socket, request: Request, number: int) -> None:
+        script = self.next.get(request.name)
+        behaviour = script.pop(0) if script else self.always.get(request.name, ["normal"])
+        opcode, body = self._normal(request)
+        reply = frame(opcode, number, body)
+        match behaviour:
+            case ["normal"]:
+                pass
+            case ["golden", name]:
+                opcode, body = golden(name)
+                reply = frame(opcode, number, body)
+            case ["refuse", code, *delay]:
+                reply = frame(DATA_REPLY, number, struct.pack("<HHI24x", 4, int(code), int(delay[0]) if delay else 0))
+            case ["error", code, ("closing" | "open") as kind]:
+                error = struct.pack("<HHH", int(code), kind == "closing", 8) + b"scripted"
+                reply = frame(ERROR, number if kind == "open" else 0, error)
+            case ["ignore" | "close"]:
+                reply = b""
+            case ["hold"]:
+                self.held.append((connection, reply))
+                reply = b""
+            case ["trickle"]:
+                for byte in reply[:-1]:
+                    connection.sendall(bytes([byte]))
+                    time.sleep(0.001)
+                reply = reply[-1:]
+            case ["cut"]:
+                reply = reply[:-3]
+            case ["garbage"]:
+                reply = b"HTTP/1.1 400 Bad Request\r\n\r\n"
+            case ["oversized"]:
+                reply = reply[:4] + struct.pack("<I", 0xFFFFFFF0) + reply[8:]
+            case ["damaged"]:
+                reply = reply[:-1] + bytes([reply[-1] ^ 1])
+            case ["other-id"]:
+                reply = frame(opcode, number ^ 0x40000000, body)
+            case ["other-opcode"]:
+                reply = frame(0x42, number, bytes(8))
+            case ["short"]:
+                reply = frame(opcode, number, body[:-1])
+            case ["long"]:
+                reply = frame(opcode, number, body + b"\0")
+            case ["patch", offset, digits]:
+                patch = bytes.fromhex(digits)
+                reply = frame(opcode, number, body[: int(offset)] + patch + body[int(offset) + len(patch) :])
+            case _:
+                self.violations.append(f"the scenario has an unknown behaviour: {behaviour}")
+        connection.sendall(reply)
+        if behaviour[-1] in ("close", "cut", "closing"):
+            shut(connection)
+
+    def _normal(self, request: Request) -> tuple[int, bytes]:
+        """A get finds its own key as the value, a write succeeds, and a listing is empty."""
+        name, body = request.name, request.body
+        receipt = struct.pack("<QI4B", self.epoch, NODE_IDS[request.node], 3, 2, 2, 1)
+
+        def answer(status: int, *values: bytes) -> bytes:
+            head = struct.pack("<HHI", status, status == 3, 0) + receipt + struct.pack("<II", 0, len(values))
+            return head + b"".join(struct.pack("<I", len(value)) + value for value in values)
+
+        def found(at: int) -> tuple[bytes, int]:
+            length, keyspace = struct.unpack_from("<IH", body, at)
+            return answer(1, body[at + 6 + keyspace : at + 4 + length]), at + 4 + length
+
+        if name == "HELLO":
+            head = (min(self.version, body[1]), request.shard, self.shards, NODE_IDS[request.node], 7, request.clock)
+            limits = struct.pack("<7I", 8 << 20, 4096, 1 << 20, 16448, 1024, 1024, 60_000)
+            later = bytes(11 if head[0] > 1 else 0)
+            return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + text(f"n{request.node}") + self._topology() + later
+        if name == "PING":
+            return 0x42, struct.pack("<Q", request.clock) + body
+        if name == "TOPOLOGY":
+            return 0x43, self._topology()
+        if name == "KEYS":
+            return 0x51, receipt + bytes(12)
+        if name == "GET":
+            return DATA_REPLY, found(8)[0]
+        if name in ("PUT", "DELETE"):
+            return DATA_REPLY, answer(3)
+        if name == "CHANGE":
+            return DATA_REPLY, answer(6, b"1")
+        if not name.startswith("BATCH"):
+            return DATA_REPLY, struct.pack("<HHI24x", 4, 2, 0)
+        at = 12 + 8 * body[2]
+        answers = body[at - 4 : at]
+        for _ in range(int.from_bytes(answers, "little")):
+            item, at = found(at) if name == "BATCH_GET" else (answer(6 if name == "BATCH_CHANGE" else 3), at)
+            answers += item
+        return BATCH_REPLY, answers
+
+    def _topology(self) -> bytes:
+        policies = {keyspace: 1 for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": 3}
+        out = struct.pack("<QHHH18x", self.epoch, VNODE_BITS, len(self.members), len(policies))
+        for index in self.members:
+            out += struct.pack("<IHH", NODE_IDS[index], self.shards, 1)
+            out += text(f"n{index}") + text(RACKS[index]) + text(self.nodes[index].address)
+        for name, policy in sorted(policies.items()):
+            out += bytes([min(3, len(self.members)), 254, 254, 1, policy]) + text(name) + bytes(16)
+        return out + b"".join(struct.pack("<H", self.members.index(owner)) for owner in self.owners)
+
+
+def shut(open_socket: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        open_socket.shutdown(socket.SHUT_RDWR)

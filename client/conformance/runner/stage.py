@@ -1,0 +1,190 @@
+"""Performs the steps of one scenario. README.md describes them."""
+
+import re
+import signal
+from concurrent.futures import Future
+from functools import partial
+from pathlib import Path
+from urllib.parse import quote
+
+from adapter import Adapter, Failure, Reply, eventually, fields_of, require, result_of
+from frames import NAMES, change_id_offset, golden, token_vectors, without_choices
+from real import FOUNDERS, RealCluster
+from scripted import VNODE_BITS, Request, ScriptedCluster
+from shop import Shop
+
+SCENARIOS = Path(__file__).resolve().parent.parent / "scenarios"
+# Milliseconds, for commands without a timeout of their own: a busy machine must not make them fail.
+TIMEOUT = 30_000
+
+
+class Stage:
+    def __init__(self, adapter: Adapter, real: RealCluster) -> None:
+        self._adapter, self._real = adapter, real
+        self._scripted: ScriptedCluster | None = None
+        self._shop: Shop | None = None
+        self._variables = {"scenarios": quote(str(SCENARIOS))}
+        self._started: dict[str, Future[Reply]] = {}
+
+    def play(self, steps: list[tuple[int, str]]) -> None:
+        try:
+            for number, line in steps:
+                try:
+                    self._step(self._expand(line).split())
+                    violations = self._scripted.violations if self._scripted else []
+                    require(not violations, "; ".join(violations))
+                except Failure as failure:
+                    raise Failure(f"{number}: {line}\n       {str(failure)[:8000]}") from None
+        finally:
+            if self._shop:
+                self._shop.stop()
+            for node in range(len(self._scripted.nodes) if self._scripted else 0):
+                self._nodes().kill(node)
+
+    def _expand(self, line: str) -> str:
+        line = re.sub(r"\$(\w+)", lambda name: self._variables[name[1]], line)
+        return re.sub(r"(\w)\*(\d+)", lambda repeated: repeated[1] * int(repeated[2]), line)
+
+    def _step(self, words: list[str]) -> None:
+        match words:
+            case ["eventually", *step]:
+                eventually(lambda: self._step(step))
+            case ["start", name, *command]:
+                self._started[name] = self._start(command)
+            case ["finish", name, "->", *expected]:
+                self._compare(result_of(self._started.pop(name)), expected)
+            case ["until", name, "->", *expected]:
+                eventually(lambda: self._compare(self._call(["next", f"as={name}"]), expected), pause=0)
+            case _ if "->" in words:
+                arrow = words.index("->")
+                self._compare(self._call(words[:arrow]), words[arrow + 1 :])
+            case ["increasing", *numbers]:
+                require(list(map(int, numbers)) == sorted(set(map(int, numbers))), f"they are {numbers}")
+            case ["scripted", *settings]:
+                numbers_of = {"nodes": 1, "shards": 1, "version": 3}
+                numbers_of |= {name: int(value[0]) for name, value in fields_of(settings).items()}
+                self._scripted = ScriptedCluster(**numbers_of)
+                self._name_nodes([node.address for node in self._scripted.nodes])
+            case ["real"]:
+                self._real.ensure_healthy()
+                self._name_nodes([self._real.address(node) for node in range(FOUNDERS)])
+                self._variables["directory"] = quote(str(self._real.path))
+            case ["connect"]:
+                self._step(self._expand("eventually connect $all -> ok").split())
+            case _ if self._scripted:
+                self._scripted_step(self._scripted, words)
+            case _:
+                self._real_step(words)
+
+    def _scripted_step(self, nodes: ScriptedCluster, words: list[str]) -> None:
+        match words:
+            case ["reply", name, *behaviour]:
+                nodes.next.setdefault(name, []).append(behaviour)
+            case ["always", name, *behaviour]:
+                nodes.always[name] = behaviour
+            case ["release"]:
+                nodes.release()
+            case ["kill", node]:
+                nodes.kill(int(node))
+            case ["hang" | "resume" as verb, node]:
+                nodes.nodes[int(node)].is_hung = verb == "hang"
+            case ["leave", node]:
+                nodes.leave(int(node))
+            case ["move", node]:
+                nodes.kill(int(node))
+                nodes.nodes[int(node)] = nodes.listen(int(node))
+            case ["received", name, count]:
+                received = len(self._requests(name))
+                is_enough = count.endswith("+") and received >= int(count[:-1])
+                require(is_enough or str(received) == count, f"the nodes have received {received}")
+            case ["sent", name]:
+                opcode, body = golden(name)
+                sent = [without_choices(NAMES[opcode], request.body) for request in self._requests(NAMES[opcode])]
+                require(without_choices(NAMES[opcode], body) in sent, f"they were {[body.hex(' ') for body in sent]}")
+            case ["changes", count]:
+                bodies = [request.body for request in self._requests("CHANGE")]
+                ids = {body[change_id_offset(body) :][:16] for body in bodies}
+                require(len(ids) == int(count), f"the changes have {len(ids)} different ids")
+            case ["apart", name, millis]:
+                first, second = self._requests(name)[-2:]
+                require(second.clock - first.clock >= int(millis) - 1, f"{second.clock - first.clock} ms apart")
+            case ["deadline", name, millis]:
+                request = self._requests(name)[-1]
+                left = (int.from_bytes(request.body[4:8], "little") - request.clock) % 2**32
+                require(int(millis) // 2 < left <= int(millis) + 1, f"the deadline was {left} ms ahead")
+            case ["routes", *settings]:
+                is_retry = "retry" in settings
+                for keyspace, key, token in token_vectors():
+                    eventually(partial(self._check_route, keyspace, key, token >> 128 - VNODE_BITS, is_retry))
+            case ["spread", name, *command]:
+                for number in range(20):
+                    self._step([name, f"key=spread-{number}", *command, "->", "ok"])
+            case _:
+                raise Failure("unknown step")
+
+    def _real_step(self, words: list[str]) -> None:
+        match words:
+            case ["kill", node]:
+                self._real.signal(int(node), signal.SIGKILL)
+            case ["hang", node]:
+                self._real.signal(int(node), signal.SIGSTOP)
+            case ["resume", node]:
+                self._real.start(int(node))
+                self._real.await_health(int(node))
+            case ["rondo", *arguments, ">", file]:
+                (self._real.path / file).write_bytes(self._real.command(arguments))
+            case ["rondo", *arguments]:
+                self._real.command(arguments)
+            case ["ended", node]:
+                self._real.await_end(int(node))
+            case ["load", file]:
+                self._variables[file] = quote((self._real.path / file).read_bytes().strip())
+            case ["save", file, value]:
+                (self._real.path / file).write_text(value)
+            case ["shop", "open", cart]:
+                self._shop = Shop(self._adapter, cart)
+            case ["shop", "advances"] if self._shop:
+                self._shop.advance()
+            case ["shop", "has", "lost", "nothing"] if self._shop:
+                self._shop.verify()
+            case _:
+                raise Failure("unknown step")
+
+    def _check_route(self, keyspace: str, key: bytes, vnode: int, is_retry: bool) -> None:
+        nodes, before = self._nodes(), len(self._requests("PUT"))
+        nodes.next["PUT"] = [["refuse", "14"]] * is_retry
+        self._compare(self._call(["put", f"keyspace={keyspace}", f"key={quote(key, safe='')}", "value="]), ["ok"])
+        arrivals = [(request.node, request.shard) for request in self._requests("PUT")[before:]]
+        expected = [(node, vnode % nodes.shards) for node in nodes.preference_list(vnode)[: 1 + is_retry]]
+        require(arrivals == expected, f"{keyspace}/{key[:20]!r} went to (node, shard) {arrivals}, not {expected}")
+
+    def _start(self, command: list[str]) -> Future[Reply]:
+        has_timeout = any(word.startswith("timeout=") for word in command)
+        return self._adapter.start(" ".join(command if has_timeout else [*command, f"timeout={TIMEOUT}"]))
+
+    def _call(self, command: list[str]) -> Reply:
+        return result_of(self._start(command))
+
+    def _compare(self, reply: Reply, expected: list[str]) -> None:
+        said = f"the adapter replied: {reply.line}"
+        require(reply.status == expected[0], said)
+        for name, values in fields_of(expected[1:]).items():
+            if name.startswith("!"):
+                require(not reply[name[1:]], said)
+            elif values[0].startswith(b"@"):
+                require(reply[name], said)
+                self._variables[values[0][1:].decode()] = quote(reply[name][0], safe="")
+            else:
+                require(len(values) == len(reply[name]), said)
+                require(all(got in value.split(b"|") for got, value in zip(reply[name], values, strict=True)), said)
+
+    def _name_nodes(self, addresses: list[str]) -> None:
+        self._variables |= {f"n{index}": address for index, address in enumerate(addresses)}
+        self._variables["all"] = " ".join(f"address={address}" for address in addresses)
+
+    def _nodes(self) -> ScriptedCluster:
+        assert self._scripted
+        return self._scripted
+
+    def _requests(self, name: str) -> list[Request]:
+        return [request for request in self._nodes().requests if request.name == name]
