@@ -39,7 +39,12 @@ jobs:
           python3 -m venv /opt/maturin
           /opt/maturin/bin/pip install "$(grep '^maturin==' .ci/requirements.txt)"
           echo /opt/maturin/bin >> "$GITHUB_PATH"
-      - run: cargo xtask dist --only archive,deb,image,wheel
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 17
+      # The jar is the same on all architectures.
+      - run: cargo xtask dist --only archive,deb,image,wheel${{ runner.arch == 'X64' && ',jar' || '' }}
       - name: Check that the wheel needs no glibc after 2.34
         run: ls target/artifacts/*-manylinux_2_34_*.whl
       - name: Try the archive

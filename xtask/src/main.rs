@@ -32,7 +32,7 @@ struct Cli {
 enum Chore {
     /// Run every check that a change must pass; the last line counts the tests.
     Ci(ci::CiOptions),
-    /// Make the archive, the Debian package, the container image and the Python wheel, with their checksums.
+    /// Make the archive, the Debian package, the container image, the wheel and the jar, with their checksums.
     Dist(dist::DistOptions),
     /// Measure CPU per operation, latency and memory of the shipped binary, compared with a plain TCP echo in the same
     /// run.

@@ -1,5 +1,6 @@
 //! `cargo xtask dist`: makes everything that a user installs, for this machine's architecture, in `target/artifacts`.
 
+mod jar;
 mod packages;
 mod programs;
 
@@ -45,6 +46,7 @@ enum Artifact {
     Deb,
     Image,
     Wheel,
+    Jar,
 }
 
 impl Artifact {
@@ -54,6 +56,7 @@ impl Artifact {
             Artifact::Deb => "dpkg-deb",
             Artifact::Image => "buildah",
             Artifact::Wheel => "maturin",
+            Artifact::Jar => "javac",
         }
     }
 }
@@ -84,7 +87,7 @@ pub fn run(options: &DistOptions) -> Result<(), String> {
     fs::create_dir_all(&scratch).map_err(|error| failed(&scratch, &error))?;
     let artifacts = replace_directory(&root.join("artifacts"))?;
     let places = Places { target: root, programs: scratch.join("programs"), scratch, artifacts };
-    if wanted.iter().any(|artifact| *artifact != Artifact::Wheel) {
+    if wanted.iter().any(|artifact| !matches!(artifact, Artifact::Wheel | Artifact::Jar)) {
         let built = options.programs.clone().map_or_else(|| programs::build(options.optimisation), Ok)?;
         for name in PROGRAMS {
             copy(built.join(name), places.programs.join(name), 0o755)?;
@@ -98,6 +101,7 @@ pub fn run(options: &DistOptions) -> Result<(), String> {
             Artifact::Deb => packages::deb(&places)?,
             Artifact::Image => packages::image(&places)?,
             Artifact::Wheel => packages::wheel(&places, options.optimisation)?,
+            Artifact::Jar => jar::build(&places)?,
         }
     }
     write_checksums(&places.artifacts)?;
