@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rondo_protocol::repair::RepairCommand;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store, rest_times};
-use rondo_storage::{Identity, Keyring};
+use rondo_storage::{Keyring, damaged_parts};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -45,7 +45,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
 /// recent writes move from the write-ahead log into the data files.
 pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let mut found = Scrubbed::default();
-    check_identity(&plan, &mut found);
+    check_directory(&plan, &mut found);
     let of_shards = on_each_shard(job, after_checkpoint(lifecycle, job), |start, progress| {
         let JobStart { shard, directory, wounds, .. } = start;
         let mut found = check_shard_store(&directory, &plan.keyring, &wounds, plan.rest_times, progress, &job.stop);
@@ -72,13 +72,13 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     conclude(&plan, job, found, ended)
 }
 
-fn check_identity(plan: &Plan, found: &mut Scrubbed) {
-    match Identity::damaged_copies(&plan.data) {
+fn check_directory(plan: &Plan, found: &mut Scrubbed) {
+    match damaged_parts(&plan.data, &plan.keyring) {
         Ok(damaged) => {
-            found.files += 2;
+            found.files += 6;
             damaged.into_iter().for_each(|(name, what)| found.note(plan.data.join(name).display().to_string(), what));
         }
-        Err(error) => found.note(plan.data.join("identity").display().to_string(), error.to_string()),
+        Err(error) => found.note(plan.data.display().to_string(), error.to_string()),
     }
 }
 

@@ -38,10 +38,11 @@ pub(crate) fn open(config: &NodeConfig, cluster_id: u64, on_step: OnStep<'_>) ->
     for layout in directory.remove_leftovers()? {
         tracing::info!(layout, "removed the files left by an interrupted change of the shard count");
     }
+    directory.check_parts()?;
     if directory.identity().shards != config.shards.get() {
         move_vnodes(config, &mut directory, on_step)?;
+        directory.check_parts()?;
     }
-    directory.create_shard_dirs(directory.identity().layout, config.shards.get())?;
     Ok(directory)
 }
 

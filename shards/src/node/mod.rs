@@ -162,6 +162,7 @@ impl Node {
         if open.iter().any(|shard| shard.recovered.report.has_lost()) {
             directory::renew_incarnation(&mut directory)?;
         }
+        directory.set_started();
         let (clients, listen) = boot::listen_on_each(config.listen, &config.listen_beside)?;
         let (peers, peer_listen) = boot::listen_on_each(config.peer_listen, &config.peer_listen_beside)?;
         let redis = config.redis.as_ref().map(boot::listen_for_redis).transpose()?.flatten();

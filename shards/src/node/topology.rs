@@ -21,7 +21,7 @@ use rondo_protocol::limits::AGREE_WITHIN;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{DurableState, Member, Topology, TopologyChange, Undecided};
 use rondo_protocol::view::ClusterView;
-use rondo_storage::{Identity, Keyring, read_topology, write_topology};
+use rondo_storage::{Identity, Keyring, has_served, read_topology, write_topology};
 
 use crate::config::NodeConfig;
 use crate::join::{self, Entered, FoundingOrder};
@@ -110,6 +110,12 @@ pub(crate) fn find(
             (durable_state, None)
         }
         Some(kept) => (kept, None),
+        None if config.join.is_empty() && has_served(&config.data)? => {
+            let remedy = "put the files back, or start the node with --join if its cluster has other members";
+            return Err(contradiction(format!(
+                "topology and topology.copy are missing from the data directory: {remedy}"
+            )));
+        }
         None => {
             // A data directory restored from a backup has a cluster ID, but no topology.
             let restored = Identity::read(&config.data).ok().map(|identity| identity.cluster_id as u64);

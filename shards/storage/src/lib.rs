@@ -30,6 +30,7 @@ mod disk_health;
 mod error;
 mod filter;
 mod job_progress;
+mod label;
 pub mod limits;
 mod manifest;
 mod memtable;
@@ -69,8 +70,8 @@ pub use limits::{RunLimits, StoreLimits, WalLimits};
 pub use manifest::Manifest;
 pub use memtable::FrozenMemtable;
 pub use node_dir::{
-    Hold, HoldState, Identity, NodeDir, NodeDirOptions, cluster_key_is_beside, disk_number, node_key, read_topology,
-    unencrypted_bytes, write_topology,
+    Hold, HoldState, Identity, NodeDir, NodeDirOptions, cluster_key_is_beside, damaged_parts, disk_number, has_served,
+    node_key, read_topology, unencrypted_bytes, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
 pub use record::{LogRecord, Lsn};

@@ -69,6 +69,12 @@ impl Manifest {
         }
     }
 
+    /// The first LSN of the oldest log segment that recovery replays. If the manifest names none, these are the
+    /// segments started after the last checkpoint.
+    pub(crate) fn first_needed(&self) -> Lsn {
+        if self.first_segment == Lsn(0) { self.upto.next() } else { self.first_segment }
+    }
+
     /// Checks that the manifest belongs to `shard`. If not, returns a [`StorageError::Foreign`] that names the actual
     /// owner.
     pub fn check_owner(&self, shard: u16) -> Result<(), StorageError> {

@@ -102,8 +102,12 @@ impl MirroredFile {
         keyring: &Keyring,
         value_for: impl Fn(&D::File) -> T,
     ) -> Result<(), StorageError> {
-        // Continue from the stored sequence number. If neither copy is readable, start again from 0.
-        let before = self.read::<D, IgnoredAny>(disk).await.map_or(0, |choice| choice.sequence);
+        // Continue from the stored sequence number. If the disk cannot return either copy, start again from 0. Any
+        // other error fails the write: after a crash between the two files, the older copy would have the higher number.
+        let before = match self.read::<D, IgnoredAny>(disk).await {
+            Err(StorageError::Io { source, .. }) if is_unreadable(&source) => 0,
+            choice => choice?.sequence,
+        };
         let growth_bytes = self.growth_bytes.unwrap_or(0);
         let content_for = |file: &D::File| {
             let mut bytes =

@@ -13,7 +13,7 @@ use crate::checkpoint::write_checkpoint;
 use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, run_ready};
 use crate::error::StorageError;
-use crate::limits::CatalogueLimits;
+use crate::limits::{CatalogueLimits, RunLimits};
 use crate::manifest::Manifest;
 use crate::memtable::FrozenMemtable;
 use crate::recovery::{RecoverOptions, Recovered, recover};
@@ -50,7 +50,9 @@ pub(crate) fn open_disk(path: &Path, keyring: &Keyring) -> Result<StdDisk, Stora
 /// Opens the runs of a shard that is not in use, without a compaction thread.
 pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore, StorageError> {
     let path = shard_path.join(STORE_DIR);
-    RunStore::on(open_disk(&path, keyring)?).map_err(StorageError::io("open", &path.display().to_string()))
+    let (disk, home) = (open_disk(&path, keyring)?, open_disk(shard_path, keyring)?);
+    RunStore::in_shard(disk, home, RunLimits::default(), usize::MAX)
+        .map_err(StorageError::io("open", &path.display().to_string()))
 }
 
 /// Creates a shard from a directory that already contains sorted files. Durably writes the shard's manifest and

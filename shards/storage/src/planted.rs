@@ -30,6 +30,8 @@ pub enum StorageBug {
     KeptOutlivesObject,
     /// Planted bug: a Bloom filter file is accepted by its name alone, even if it belongs to another run.
     ForeignFilterCounts,
+    /// Planted bug: a sorted store is opened without its inventory, so a missing last run is not noticed.
+    InventoryIgnored,
     /// Planted bug: a shard keeps using the Bloom filters that it loaded at startup, so keys stored later are reported
     /// as absent.
     OutdatedFilterKept,

@@ -97,6 +97,7 @@ fn the_files_are_written_as_they_were() {
         ("filter-v1.hex", beside.content("filter-00000001-00000001-00000001")),
         ("outline-v1.hex", beside.content("outline-00000001-00000001-00000001")),
         ("replaced-v1.hex", beside.content("replaced")),
+        ("inventory-v1.hex", beside.content("inventory")),
         ("segment-v3.hex", disk.content(SEGMENT)),
         ("manifest-v5.hex", disk.content("manifest")),
         ("wounds-v2.hex", hurt.content("wounds")),
@@ -104,6 +105,7 @@ fn the_files_are_written_as_they_were() {
     for (name, bytes) in files {
         assert_eq!(to_text(&golden(name, &bytes)), to_text(&bytes), "{name}");
     }
+    assert!(disk.paths().contains(&"has-0000000000005eee-0000000000000001".to_owned()), "{:?}", disk.paths());
     assert_eq!(disk.content("manifest"), disk.content("manifest.copy"));
     assert_eq!(hurt.content("wounds"), hurt.content("wounds.copy"));
 }
@@ -122,6 +124,7 @@ fn the_files_beside_runs_are_read_as_they_were_written() {
         ("filter-00000001-00000001-00000001", "filter-v1.hex"),
         ("outline-00000001-00000001-00000001", "outline-v1.hex"),
         ("replaced", "replaced-v1.hex"),
+        ("inventory", "inventory-v1.hex"),
     ] {
         disk.put_file(name, &golden(golden_name, &disk.content(name)));
         assert_eq!(changes(&disk), 0, "{name}");

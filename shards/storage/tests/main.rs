@@ -6,6 +6,7 @@ extern crate rondo_time_limit;
 mod backup;
 mod crash_states;
 mod disk_health;
+mod each_file;
 mod engines;
 mod full_disk;
 mod golden;

@@ -66,8 +66,9 @@ fn no_single_file_that_cannot_be_read_keeps_a_shard_from_opening() {
             let is_segment = path.ends_with(".log");
             segments += u64::from(is_segment);
             assert_eq!(lost > 0, is_segment, "{path}: {report:?}");
-            // The content of the reserve is never read.
-            assert_eq!(report.set_aside.len(), usize::from(path != "wal/reserve"), "{path}: {report:?}");
+            // The content of the reserve and of the marks is never read.
+            let is_read = path != "wal/reserve" && !path.starts_with("has-");
+            assert_eq!(report.set_aside.len(), usize::from(is_read), "{path}: {report:?}");
         }
         assert!(segments > 1 && paths.contains(&"wounds.copy".to_owned()), "{paths:?}");
     }

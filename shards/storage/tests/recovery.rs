@@ -218,6 +218,9 @@ fn a_segment_whose_only_batch_is_torn_makes_room_for_the_next_of_its_name() {
     let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
     Shard::open(&disk, &mut sorted, small_options()).expect("fresh").put(1, object(1, 10)).expect("written");
     disk.spoil("wal/0000000000000001.log", |bytes| bytes[batch_at(0) + 40] ^= 1);
+    let mut marked = Shard::open(&disk.copy(), &mut sorted.clone(), small_options()).expect("opened");
+    assert_eq!(marked.look(&sorted, 1), Seen::Unreadable, "the mark shows that the batch was durable");
+    disk.lose_marks();
     let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("cut");
     assert_eq!(shard.recovered.report.segments_removed, 1);
     shard.put(2, object(2, 10)).expect("written");

@@ -99,10 +99,10 @@ fn rot_in_a_closed_segment_is_named_and_the_open_one_is_left_alone() {
     assert!(said(&found).contains(&name), "{}", said(&found));
     fs::remove_file(&segments[2]).expect("removable");
     let found = check_shard_log(directory.path(), &keyring(), 0, &never);
-    assert_eq!(found.damaged, 1, "the segment before the gap is the one with the rot: {}", said(&found));
+    assert_eq!(found.damaged, 2, "the rot, and the missing segment: {}", said(&found));
     let truncated = fs::read(&segments[0]).expect("readable");
     fs::write(&segments[0], &truncated[..truncated.len() / 2]).expect("writable");
-    assert_eq!(check_shard_log(directory.path(), &keyring(), 0, &never).damaged, 2);
+    assert_eq!(check_shard_log(directory.path(), &keyring(), 0, &never).damaged, 3);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod bad_input;
 mod churn;
 mod cluster;
 mod jobs;
+mod lost_files;
 mod rights;
 mod single;
 mod tls;

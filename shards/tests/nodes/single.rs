@@ -190,7 +190,8 @@ fn a_new_cluster_gets_vnodes_for_even_shards_and_a_restored_directory_keeps_its_
     };
     assert_eq!(bits_with(2), 5, "three shards keep 6, 5 and 5 of 16 vnodes, and 11, 11 and 10 of 32");
     let files = std::fs::read_dir(data.path().join("a")).expect("it exists").flatten();
-    for file in files.filter(|file| file.file_name().to_string_lossy().starts_with("topology")) {
+    let is_not_restored = |name: &str| name.starts_with("topology") || name.starts_with("started");
+    for file in files.filter(|file| is_not_restored(&file.file_name().to_string_lossy())) {
         std::fs::remove_file(file.path()).expect("it can be removed");
     }
     assert_eq!(bits_with(7), 5);

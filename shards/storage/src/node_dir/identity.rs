@@ -70,15 +70,6 @@ impl Identity {
         Ok(Identity::find(path)?.is_some_and(|found| found.is_copy))
     }
 
-    /// Returns the names of the damaged identity files, each with a description of the damage. This works while a node
-    /// is running on the directory; the next startup repairs the files.
-    ///
-    /// # Errors
-    /// Both identity files are damaged, or cannot be read.
-    pub fn damaged_copies(path: &Path) -> Result<Vec<(String, String)>, DirectoryError> {
-        Ok(Identity::find(path)?.ok_or_else(|| unused(path))?.files.bad)
-    }
-
     /// Reads the identity file and its copy in `directory`; `None` if neither exists.
     pub(super) fn find(directory: &Path) -> Result<Option<FoundIdentity>, DirectoryError> {
         let mut files = run_ready(FILE.read(&disk(directory)?)).map_err(DirectoryError::within(directory))?;

@@ -24,7 +24,7 @@ impl NodeDir {
 
     /// Returns the path of a shard's directory in the given layout, which need not be the current one.
     pub fn shard_path_in(&self, layout: u32, shard: u16) -> PathBuf {
-        self.layout_path(layout).join(format!("shard-{shard:03}"))
+        self.path.join(shard_name(layout, shard))
     }
 
     /// Durably creates the shard directories of a layout; existing ones are kept.
@@ -39,6 +39,9 @@ impl NodeDir {
 
     /// Removes every layout directory except the current one, and returns their numbers. Such directories are left
     /// behind by an interrupted change of the shard count.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Unfit`] if the current layout is missing. The other one may then be the only copy of the data.
     pub fn remove_leftovers(&self) -> Result<Vec<u32>, DirectoryError> {
         let mut removed = Vec::new();
         for file in fs::read_dir(&self.path).map_err(DirectoryError::io("list", &self.path))? {
@@ -47,6 +50,15 @@ impl NodeDir {
             // Skip any entry that is not named exactly like a layout directory, such as a quarantined file.
             let Some(layout) = number.filter(|layout| *layout_name(*layout) == *name) else { continue };
             if layout != self.identity.layout {
+                let current = self.layout_path(self.identity.layout);
+                if list(&current)?.is_empty() {
+                    return Err(DirectoryError::Unfit(format!(
+                        "{} is missing or empty, but {} exists: put back the missing directory or the newer files \
+                         identity and identity.copy, or start with an empty data directory",
+                        current.display(),
+                        layout_name(layout)
+                    )));
+                }
                 self.remove_layout(layout)?;
                 removed.push(layout);
             }
@@ -90,7 +102,7 @@ impl NodeDir {
 }
 
 /// The entries of a directory; empty if the path is missing or not a directory.
-fn list(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
+pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
     match fs::read_dir(directory) {
         Ok(files) => {
             files.map(|file| Ok(file?.path())).collect::<io::Result<_>>().map_err(DirectoryError::io("list", directory))
@@ -98,6 +110,11 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(Vec::new()),
         Err(error) => Err(DirectoryError::io("list", directory)(error)),
     }
+}
+
+/// The path of a shard's directory within the data directory.
+pub(super) fn shard_name(layout: u32, shard: u16) -> String {
+    format!("{}/shard-{shard:03}", layout_name(layout))
 }
 
 fn layout_name(layout: u32) -> String {

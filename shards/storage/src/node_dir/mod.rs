@@ -12,6 +12,7 @@ mod hold;
 pub(crate) mod identity;
 mod layouts;
 mod node_key;
+mod parts;
 mod place;
 mod topology;
 
@@ -19,6 +20,7 @@ pub use encryption::{cluster_key_is_beside, unencrypted_bytes};
 pub use hold::{Hold, HoldState};
 pub use identity::Identity;
 pub use node_key::node_key;
+pub use parts::{damaged_parts, has_served};
 pub use topology::{disk_number, read_topology, write_topology};
 
 use crate::cluster_keys::Keyring;

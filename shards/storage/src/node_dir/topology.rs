@@ -18,7 +18,7 @@ use std::path::Path;
 /// The padding of the topology file, in bytes. It lets the file grow by a few dozen members or keyspaces even while the
 /// disk is full.
 const GROWTH_BYTES: usize = 8 << 10;
-const FILE: MirroredFile = MirroredFile {
+pub(super) const FILE: MirroredFile = MirroredFile {
     format: CheckedJson { encrypted: Some(3), ..CheckedJson::new("topology", 1) },
     growth_bytes: Some(GROWTH_BYTES),
 };
@@ -46,7 +46,7 @@ pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
 /// `keyring` cannot decrypt every file in the directory. Startup calls this first, so a missing cluster key is noticed
 /// before anything is changed.
 pub fn read_topology(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
-    if !directory.is_dir() {
+    if place::resolve(directory)?.is_none() {
         return Ok(None);
     }
     check_keys(directory, keyring)?;
@@ -61,7 +61,7 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     // The topology is always encrypted before any other file, so a plaintext one next to encrypted files must have been
     // swapped in. Refuse it: the topology lists the users, so anyone who can write to this directory could otherwise
     // gain access to the data.
-    if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
+    if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring)? {
         let what = format!("the files in {} are encrypted, but its topology is not", directory.display());
         return Err(DirectoryError::Unfit(format!("{what}, so the topology file must have been replaced; {remedy}")));
     }

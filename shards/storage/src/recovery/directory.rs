@@ -4,6 +4,7 @@ use super::{RecoverOptions, RecoveryReport};
 use crate::checkpoint::write_checkpoint;
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::label;
 use crate::manifest::Manifest;
 use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
@@ -41,7 +42,10 @@ pub(super) async fn open<D: Disk>(
         }
         None => {
             let durable = sorted.durable_upto()?;
-            report.is_fresh = choice.bad.is_empty() && durable == Lsn(0) && segment_ids(disk).await?.is_empty();
+            let names = disk.list("").await.map_err(StorageError::io("list", "the shard's directory"))?;
+            // The directory of a shard gets its label only once the shard is in use.
+            let was_used = !choice.bad.is_empty() || names.iter().any(|name| name == label::FORMAT.name);
+            report.is_fresh = !was_used && durable == Lsn(0) && segment_ids(disk).await?.is_empty();
             is_rebuilt = !report.is_fresh;
             Manifest::new(options.shard, options.salt, durable)
         }

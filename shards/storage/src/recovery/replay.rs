@@ -182,6 +182,10 @@ impl<'a> Replay<'a> {
             let what = fault.what.clone();
             self.lose_unknown(WoundCause::LogEnd, &what);
         }
+        if let Some(id) = on_disk.newest_marked.filter(|id| self.next <= id.first) {
+            self.lose_to(Lsn(id.first.0 - 1), WoundCause::LogGap, "the log has a gap there");
+            self.lose_unknown(WoundCause::LogEnd, &format!("the records of {} are missing", id.path()));
+        }
     }
 
     fn take(&mut self, lsn: Lsn, record: LogRecord<'_>) {

@@ -8,7 +8,9 @@ use crate::error::{StorageError, is_unreadable};
 use crate::limits::{PAGE_BYTES, READ_ERRORS_MAX};
 use crate::manifest::Manifest;
 use crate::record::Lsn;
-use crate::wal::{DATA_AT, NEW_PATH, SPARE_PATH, SegmentEnd, SegmentHeader, SegmentId, SegmentReader, WAL_DIR};
+use crate::wal::{
+    DATA_AT, NEW_PATH, SPARE_PATH, SegmentEnd, SegmentHeader, SegmentId, SegmentMark, SegmentReader, WAL_DIR,
+};
 use std::io;
 
 /// The byte that fills in for log pages that the disk cannot read. It cannot be mistaken for the start of a header or a
@@ -45,6 +47,8 @@ pub(super) struct FoundSegments {
     pub(super) live: Vec<Live>,
     /// Files that have the name of a segment but no usable header.
     pub(super) unusable: Vec<(SegmentId, Fault)>,
+    /// The newest segment that is known to have held acknowledged records, whether or not it still exists.
+    pub(super) newest_marked: Option<SegmentId>,
 }
 
 /// Reads every segment's header. Removes segments that a finished checkpoint has made unnecessary.
@@ -55,13 +59,7 @@ pub(super) async fn find<D: Disk>(
     report: &mut RecoveryReport,
 ) -> Result<FoundSegments, StorageError> {
     let manifest = &directory.manifest;
-    // Find the LSN of the first segment to replay. If the manifest names none, replay only the segments started after
-    // the last checkpoint.
-    let first_live = match manifest.first_segment {
-        _ if directory.is_rebuilt => Lsn(0),
-        Lsn(0) => manifest.upto.next(),
-        first => first,
-    };
+    let first_live = if directory.is_rebuilt { Lsn(0) } else { manifest.first_needed() };
     // Remove the temporary and spare segment files left by an interrupted startup or a previous process.
     for path in [NEW_PATH, SPARE_PATH] {
         match disk.remove(path).await {
@@ -69,7 +67,11 @@ pub(super) async fn find<D: Disk>(
             removed => removed.map_err(StorageError::io("remove", path))?,
         }
     }
-    let mut on_disk = FoundSegments::default();
+    let marks = SegmentMark::all(disk).await.map_err(StorageError::io("list", "the shard's directory"))?;
+    let is_marked = |id| marks.iter().any(|mark| mark.id == id);
+    let is_own =
+        |header: &SegmentHeader| marks.iter().any(|mark| (mark.id.first, mark.salt) == (header.first_lsn, header.salt));
+    let mut on_disk = FoundSegments { newest_marked: marks.last().map(|mark| mark.id), ..FoundSegments::default() };
     for id in segment_ids(disk).await? {
         let path = id.path();
         let fault = |reason: &'static str, what: String| Fault { reason, what: format!("{path}: {what}") };
@@ -77,6 +79,9 @@ pub(super) async fn find<D: Disk>(
         match SegmentHeader::decode(&head) {
             Err(version @ HeaderFault::Version { .. }) => {
                 return Err(StorageError::Foreign { path, what: version.to_string() });
+            }
+            Ok((header, _)) if first_live <= id.first && is_marked(id) && !is_own(&header) => {
+                on_disk.unusable.push((id, fault("foreign", "it is a segment of another log".to_owned())));
             }
             Ok((header, _)) if header.shard == options.shard && header.first_lsn != id.first => {
                 let what = format!("the file name does not match its header, which starts at {}", header.first_lsn);

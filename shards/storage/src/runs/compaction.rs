@@ -36,8 +36,7 @@ impl<D: RunDisk> StoreState<D> {
         self.release();
         self.fit_indexes(true)?;
         let outcome = self.merge_next(&self.run_set());
-        // Save the list of runs, including the merge's new output file, before freeing space in the input files.
-        // Otherwise a later loss of the output file could go undetected.
+        self.update_inventory();
         self.write_replaced();
         let is_released = self.release();
         Ok(match outcome? {

@@ -2,6 +2,7 @@
 
 use super::RunDisk;
 use super::index_files::run_of_index_file;
+use super::inventory::RunInventory;
 use super::layout::Layout;
 use super::merged::Source;
 use super::name::{NEW, RunName, Tokens};
@@ -57,34 +58,38 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
 /// Opens the runs (SSTables) in the directory without loading their indexes. Also returns the highest run sequence
 /// number in use. Removes replaced and unfinished files, and quarantines runs that cannot be opened.
 ///
-/// `known` lists the runs that existed earlier, and is used to detect a lost compaction output. Without it, that loss
-/// would go unnoticed as long as all inputs of the compaction still exist.
-pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunName>) -> io::Result<(RunSet<D>, u32)> {
+/// A run is lost if `inventory` lists it, and its file is missing or is another one. The runs that only a lost run
+/// replaces are quarantined and not removed, because they may be the last copy of its data.
+pub(super) fn open_runs<D: RunDisk>(disk: &D, inventory: &RunInventory) -> io::Result<(RunSet<D>, u32)> {
     let files = run_ready(disk.list(""))?;
     let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();
-    let numbers: BTreeSet<u32> = names.iter().map(|name| name.number).collect();
-    let is_piece = |name: &RunName| name.area.tokens != Tokens::ALL;
-    let mut lost: Vec<RunName> = known.filter(|name| is_piece(name) && !numbers.contains(&name.number)).collect();
+    let mut lost = inventory.absent_from(&names);
     let newest = names.iter().chain(&lost).map(|name| name.number).max().unwrap_or(0);
-    let standing = counting(names, &lost);
-    let numbers: BTreeSet<u32> = standing.iter().map(|(name, _)| name.number).collect();
-    for file in &files {
-        let run = RunName::parse(file).or_else(|| run_of_index_file(file));
-        if file.starts_with(NEW) || run.is_some_and(|run| !numbers.contains(&run.number)) {
-            run_ready(disk.remove(file))?;
-        }
-    }
-    let mut runs = Vec::new();
-    for (name, _) in standing {
-        match Run::open(disk, &name.to_string(), name) {
+    let quarantine = |name: RunName, reason| {
+        run_ready(set_aside(disk, &name.to_string(), reason, unix_seconds())).map_err(io::Error::other)
+    };
+    let (mut runs, mut usable) = (Vec::new(), names.clone());
+    for (name, _) in counting(names, &lost) {
+        match inventory.open_run(disk, name) {
             Ok(run) => runs.push((Arc::new(run), RunIndex::MISSING)),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::error!(run = %name, %error, "cannot open a data file: it is corrupt or in an unknown format; \
                     moving it aside");
-                run_ready(set_aside(disk, &name.to_string(), "unusable", unix_seconds())).map_err(io::Error::other)?;
-                lost.extend(Some(name).filter(is_piece));
+                quarantine(name, "unusable")?;
+                usable.retain(|other| *other != name);
+                lost.push(name);
             }
             Err(error) => return Err(error),
+        }
+    }
+    let live: BTreeSet<String> = runs.iter().map(|(run, _)| run.name.to_string()).collect();
+    for (name, _) in counting(usable, &[]).into_iter().filter(|(name, _)| !live.contains(&name.to_string())) {
+        quarantine(name, "outdated")?;
+    }
+    for file in run_ready(disk.list(""))? {
+        let run = RunName::parse(&file).or_else(|| run_of_index_file(&file));
+        if file.starts_with(NEW) || run.is_some_and(|run| !live.contains(&run.to_string())) {
+            run_ready(disk.remove(&file))?;
         }
     }
     Ok((RunSet::new(runs, lost, 0), newest))

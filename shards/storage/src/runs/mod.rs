@@ -13,7 +13,7 @@
 //! | Part | Modules |
 //! |---|---|
 //! | interface | [`store`], [`pages`], [`transfer`] |
-//! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`share`] |
+//! | which runs count | [`layout`] (start here), [`name`], [`run_set`], [`state`], [`directory`], [`inventory`], [`share`] |
 //! | compaction | [`compaction`], [`choice`], [`room`], [`merge`], [`pressure`], [`compaction_signal`], [`usage`], [`replaced`] |
 //! | rate limits | [`pace`], [`device_load`], [`device`] |
 //! | indexes in memory | [`indexes`], [`residency`], [`fences`], [`expiry`], [`outline`], [`index_files`], [`side_file`] |
@@ -31,6 +31,7 @@ mod fences;
 mod format;
 mod index_files;
 mod indexes;
+mod inventory;
 mod layout;
 mod lookup;
 mod merge;
@@ -66,6 +67,7 @@ pub(crate) use directory::{look, standing};
 pub(crate) use fences::Fences;
 pub(crate) use format::entries;
 pub(crate) use index_files::index_files;
+pub(crate) use inventory::missing_runs;
 pub(crate) use layout::Layout;
 pub(crate) use merged::{Merged, Newest, Source};
 pub(crate) use name::{Area, RunName, Shared, Tokens};
@@ -74,6 +76,7 @@ pub(crate) use read_ahead::ReadAhead;
 pub(crate) use record::{Kind, key_of, length_of, parse_record};
 pub(crate) use run::Run;
 pub(crate) use share::{Share, shard_of};
+pub(crate) use side_file::{awaits_encryption, read_side_file, write_side_file};
 pub use store::RunStore;
 pub use transfer::{Accept, token_span};
 pub(crate) use writer::RunWriter;

@@ -81,14 +81,13 @@ impl<D: RunDisk> StoreState<D> {
     }
 
     /// Saves how many bytes of each run (SSTable) have been overwritten, for the next startup. If saving fails, the
-    /// next startup counts them again. Runs whose files are lost stay in the saved list until other runs replace them.
+    /// next startup counts them again.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();
         let usage = run_set.parts.iter().map(|part| (part.run.name, part.run.usage().clone()));
         let counted = usage.filter(|(_, usage)| usage.is_counted).map(|(name, usage)| (name, usage.dead_bytes));
-        let lost = run_set.lost.iter().map(|name| (*name, 0));
-        let replaced: Replaced = counted.chain(lost).map(|(name, bytes)| (name.to_string(), bytes)).collect();
+        let replaced: Replaced = counted.map(|(name, bytes)| (name.to_string(), bytes)).collect();
         if *written == replaced {
             return;
         }

@@ -1,6 +1,7 @@
 //! Sample encodings and decoders of the parts of a run file, for [`crate::testing::Format`].
 
 use super::format::{FOOTER_BYTES, Footer};
+pub(crate) use super::inventory::{FORMAT as INVENTORY, RunInventory};
 use super::name::Tokens;
 use super::outline::{Outline, OutlineBuilder};
 use super::record::{self, Entry, Kind, Spot, write_record};

@@ -15,7 +15,7 @@ const PIECE_BYTES: usize = 512 << 10;
 
 /// Reads a whole auxiliary file, such as a Bloom filter, including any zero padding of its last page. Returns `None` if
 /// the file does not exist.
-pub(super) fn read_side_file<D: RunDisk>(
+pub(crate) fn read_side_file<D: RunDisk>(
     disk: &D,
     name: &str,
 ) -> io::Result<Option<AlignedVec<{ RunFilter::ALIGNMENT }>>> {
@@ -34,7 +34,7 @@ pub(super) fn read_side_file<D: RunDisk>(
 }
 
 /// Writes a temporary file, syncs it, and renames it to `name`. No two threads may write the same file.
-pub(super) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) -> io::Result<()> {
     let new = format!("{NEW}{name}");
     let write = || -> io::Result<()> {
         remove_file(disk, &new)?;
@@ -52,6 +52,11 @@ pub(super) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) ->
         // Remove the incomplete temporary file, which would only waste space.
         let _ = remove_file(disk, &new);
     })
+}
+
+/// True if the file exists and is unencrypted, although `disk` encrypts new files.
+pub(crate) fn awaits_encryption<D: RunDisk>(disk: &D, name: &str) -> bool {
+    run_ready(disk.open(name)).is_ok_and(|file| file.awaits_encryption())
 }
 
 /// Removes a file that may not exist.

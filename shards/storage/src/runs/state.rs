@@ -16,6 +16,7 @@ use super::compaction_signal::CompactionSignal;
 use super::device::SharedDevice;
 use super::directory::open_runs;
 use super::index_files::{index_files, write_filter, write_outline};
+use super::inventory::InventoryFile;
 use super::name::{Area, RunName};
 use super::read_ahead::ReadAhead;
 use super::record::Record;
@@ -61,6 +62,7 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
     /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
+    pub(super) inventory: Mutex<InventoryFile<D>>,
 }
 
 /// Superseded run sets and runs, kept because readers may still be using them.
@@ -90,15 +92,17 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl<D: RunDisk> StoreState<D> {
     /// Opens the runs (SSTables) on `disk`. `device` limits the rate of checkpoints and compaction; it is `None` if
-    /// compaction has no thread of its own.
+    /// compaction has no thread of its own. `home` is the directory that holds the inventory.
     pub(super) fn open(
         disk: D,
+        home: D,
         limits: RunLimits,
         index_bytes_max: usize,
         device: Option<SharedDevice>,
     ) -> io::Result<StoreState<D>> {
         let replaced = read_replaced(&disk);
-        let (run_set, newest) = open_runs(&disk, replaced.keys().filter_map(|name| RunName::parse(name)))?;
+        let inventory = InventoryFile::open(home, &disk, &replaced)?;
+        let (run_set, newest) = open_runs(&disk, inventory.content())?;
         for Part { run, live, .. } in &run_set.parts {
             // Measure the file's live token ranges before restoring its saved garbage count, which refers only to those
             // ranges. If measuring fails, compaction does it later.
@@ -123,7 +127,9 @@ impl<D: RunDisk> StoreState<D> {
             is_full,
             unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
+            inventory: Mutex::new(inventory),
         };
+        state.update_inventory();
         state.fit_indexes(false)?;
         Ok(state)
     }
@@ -231,6 +237,8 @@ impl<D: RunDisk> StoreState<D> {
         tracing::debug!(run = %run.name, bytes = run.file_bytes(), "a run was written");
         let index = RunIndex { filter, fences: Some(outline.fences), is_filter_dropped: false };
         self.publish(run_set.with_run(run.clone(), index, !is_merged));
+        drop(number);
+        self.update_inventory();
         Ok(Some(run))
     }
 

@@ -59,9 +59,9 @@ impl RunStore {
         let failed = |error: io::Error| SortedStoreError::failed(&name, &error);
         let disk = StdDisk::open(path, &config.keyring).map_err(failed)?;
         remove_old_index(path).map_err(failed)?;
-        let device = Some(SharedDevice::of(path));
-        let state =
-            Arc::new(StoreState::open(disk, RunLimits::default(), config.filter_bytes, device).map_err(failed)?);
+        let home = StdDisk::open(path.join(".."), &config.keyring).map_err(failed)?;
+        let state = StoreState::open(disk, home, RunLimits::default(), config.filter_bytes, Some(SharedDevice::of(path)));
+        let state = Arc::new(state.map_err(failed)?);
         state.signal.wake();
         let shared = state.clone();
         let background = thread::Builder::new().name("rondo-runs".to_owned()).spawn(move || compaction_loop(&shared));
@@ -111,7 +111,12 @@ impl<D: RunDisk> RunStore<D> {
     /// Opens the store like `RunStore::on`, but with custom limits. `index_bytes` is the memory limit for Bloom
     /// filters, sparse indexes and block directories.
     pub fn with_limits(disk: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
-        Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, None)?), None))
+        RunStore::in_shard(disk.clone(), disk, limits, index_bytes)
+    }
+
+    /// Opens the store like `RunStore::with_limits`, but keeps its inventory in the shard's directory `home`.
+    pub(crate) fn in_shard(disk: D, home: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
+        Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, home, limits, index_bytes, None)?), None))
     }
 
     /// Drops the bytes that scans have read ahead, so that the next scan sees a file that a test has damaged.
@@ -274,14 +279,17 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     }
 
     fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
-        self.write(table, true)
+        let (write, sync) = (self.write(table, true), self.task(StoreState::sync_inventory));
+        Box::new(move || write().and_then(|()| sync()))
     }
 
     fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
         self.task(move |state| {
             // Wrap the error, so that corrupt records from the peer are not mistaken for damage to this store's files.
             let records = imported_records(&chunks, &mut accept);
-            state.import(&records.map_err(|error| io::Error::other(format!("a peer sent damaged records: {error}")))?)
+            state
+                .import(&records.map_err(|error| io::Error::other(format!("a peer sent damaged records: {error}")))?)?;
+            state.sync_inventory()
         })
     }
 
@@ -316,7 +324,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     /// Reports missing runs (SSTables) and unreadable token ranges as lost data. The keys of a missing run are unknown,
     /// so its whole token range is reported.
     fn losses(&self) -> Vec<Wound> {
-        let what = "a file of the sorted store is missing, or its header and footer are damaged";
+        let what = "a file of the sorted store is missing, was replaced, or has a damaged header and footer";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
         let lost = self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto));
         let unreadable = lock(&self.state.unreadable);

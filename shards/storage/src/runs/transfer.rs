@@ -139,7 +139,6 @@ impl<D: RunDisk> StoreState<D> {
                 self.place(NEW_RANGE, writer.finish(since, upto)?, Placement::Rewritten(area), &run_set)
             })?;
             if placed.is_some() {
-                self.write_replaced();
                 return Ok(());
             }
         }

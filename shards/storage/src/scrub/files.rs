@@ -3,12 +3,13 @@
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
-use crate::disk::{read_file, run_ready};
+use crate::disk::{Disk, DiskFile, StdDisk, read_file, run_ready};
+use crate::error::StorageError;
 use crate::limits::SCRUB_SEGMENT_BYTES_MAX;
 use crate::manifest::Manifest;
-use crate::open_shard::open_disk;
+use crate::record::Lsn;
 use crate::recovery::segment_ids;
-use crate::wal::{SegmentEnd, SegmentId, WAL_DIR, check_segment};
+use crate::wal::{DATA_AT, SegmentEnd, SegmentHeader, SegmentId, SegmentMark, WAL_DIR, check_segment};
 use crate::wounds::Wounds;
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::fs;
@@ -21,10 +22,9 @@ use std::time::Instant;
 pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     let mut found = Scrubbed::default();
     let place = |name: &str| shard_path.join(name).display().to_string();
-    let checked = open_disk(shard_path, keyring).and_then(|disk| {
-        let manifest = run_ready(Manifest::read_copies(&disk))?;
-        let wounds = run_ready(Wounds::read_copies(&disk))?;
-        Ok((manifest, wounds))
+    let disk = StdDisk::of_existing(shard_path.to_owned(), keyring);
+    let checked = run_ready(async {
+        Ok::<_, StorageError>((Manifest::read_copies(&disk).await?, Wounds::read_copies(&disk).await?))
     });
     let (manifest, wounds) = match checked {
         Ok(checked) => checked,
@@ -39,6 +39,11 @@ pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     }
     if manifest.value.is_none() {
         found.note(place("manifest"), "the shard's manifest file is missing".to_owned());
+    } else if manifest.is_one_missing {
+        found.note(place("manifest"), "one of the two copies of the shard's manifest is missing".to_owned());
+    }
+    if manifest.value.is_some_and(|manifest| manifest.is_wounded) && wounds.value.is_none() {
+        found.note(place("wounds"), "the shard's list of lost data is missing".to_owned());
     }
     found
 }
@@ -47,8 +52,16 @@ pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
 /// segment for `rest_times` times as long as the check took.
 pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is_cancelled: &AtomicBool) -> Scrubbed {
     let mut found = Scrubbed::default();
-    let ids = match open_disk(shard_path, keyring).and_then(|disk| run_ready(segment_ids(&disk))) {
-        Ok(ids) => ids,
+    let disk = StdDisk::of_existing(shard_path.to_owned(), keyring);
+    let ids = match run_ready(missing_segments(&disk)).and_then(|missing| Ok((missing, run_ready(segment_ids(&disk))?)))
+    {
+        Ok((missing, ids)) => {
+            for id in missing {
+                let what = "the log segment is missing, or another file has replaced it".to_owned();
+                found.note(shard_path.join(id.path()).display().to_string(), what);
+            }
+            ids
+        }
         Err(error) => {
             found.note(shard_path.join(WAL_DIR).display().to_string(), error.to_string());
             return found;
@@ -69,6 +82,24 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
         thread::sleep(began.elapsed() * rest_times);
     }
     found
+}
+
+/// Returns the marked segments that the log still needs, and whose files are missing or belong to another log.
+async fn missing_segments(disk: &StdDisk) -> Result<Vec<SegmentId>, StorageError> {
+    let mut missing = Vec::new();
+    for SegmentMark { id, salt } in SegmentMark::all(disk).await.map_err(StorageError::io("list", "the shard"))? {
+        let head = async { disk.open(&id.path()).await?.read_at(0, DATA_AT).await }.await;
+        let is_missing = match head {
+            Ok(head) => head.is_empty() || SegmentHeader::decode(&head).is_ok_and(|(header, _)| header.salt != salt),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+            Err(error) => return Err(StorageError::io("read", &id.path())(error)),
+        };
+        missing.extend(is_missing.then_some(id));
+    }
+    // Read the manifest last, because a checkpoint writes it before it removes segments.
+    let first_needed = Manifest::read_copies(disk).await?.value.map_or(Lsn(0), |manifest| manifest.first_needed());
+    missing.retain(|id| first_needed <= id.first);
+    Ok(missing)
 }
 
 /// Checks that a closed log segment has intact batches up to the LSN at which the next segment begins. Invalid data

@@ -2,7 +2,7 @@
 //!
 //! Disks corrupt data silently, and without a scrub unread data may be lost on all replicas before it is missed. A
 //! scrub reads all files of a shard on a thread that may block, using a limited share of the time. A running node
-//! replaces and removes files meanwhile; a file that has disappeared is skipped.
+//! replaces and removes files meanwhile; a file that has disappeared is damage only if the shard still needs it.
 
 mod files;
 mod store;

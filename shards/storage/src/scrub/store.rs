@@ -7,7 +7,7 @@ use crate::job_progress::JobProgress;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
 use crate::runs::{
-    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, look, standing,
+    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, look, missing_runs, standing,
 };
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
@@ -34,9 +34,20 @@ pub fn check_shard_store(
     let (path, mut found) = (shard_path.join(STORE_DIR), Scrubbed::default());
     let rate_limiter = SpareThrottle::new(SharedDevice::of(shard_path));
     let mut check = || -> io::Result<()> {
-        let disk = StdDisk::open(&path, keyring)?;
+        let disk = StdDisk::of_existing(path.clone(), keyring);
+        let missing = match missing_runs(&StdDisk::of_existing(shard_path.to_owned(), keyring), &disk) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                found.note(shard_path.join("inventory").display().to_string(), error.to_string());
+                Vec::new()
+            }
+            missing => missing?,
+        };
+        missing.iter().for_each(|(file, what)| found.note(path.join(file).display().to_string(), what.clone()));
         let names = standing(&disk)?;
         for (place, (name, _)) in (0..).zip(&names) {
+            if missing.iter().any(|(file, _)| *file == name.to_string()) {
+                continue;
+            }
             let run = match Run::open(&disk, &name.to_string(), *name) {
                 // Skip a file that compaction has removed in the meantime. It needs no scrub, because compaction has
                 // just read it.

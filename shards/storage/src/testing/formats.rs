@@ -55,10 +55,12 @@ pub enum Format {
     CatalogueHeader,
     /// The compaction statistics file, which says how many bytes of each run (SSTable) have been overwritten.
     Replaced,
+    /// The list of the runs (SSTables) that must exist.
+    Inventory,
 }
 
 impl Format {
-    pub const ALL: [Format; 13] = [
+    pub const ALL: [Format; 14] = [
         Format::Manifest,
         Format::Identity,
         Format::Wounds,
@@ -72,6 +74,7 @@ impl Format {
         Format::CatalogueName,
         Format::CatalogueHeader,
         Format::Replaced,
+        Format::Inventory,
     ];
 
     /// Returns a valid encoded sample of this format, with a value in every field.
@@ -96,6 +99,7 @@ impl Format {
             Format::BackupManifest => sample_backup().encode(),
             Format::CatalogueName => catalogue::samples::name(),
             Format::CatalogueHeader => catalogue::samples::header(),
+            Format::Inventory => samples::INVENTORY.encode(&samples::RunInventory::sample()),
             Format::Replaced => samples::REPLACED.encode(&BTreeMap::from([("run-1", 4096), ("run-2", 0)])),
         }
     }
@@ -116,6 +120,7 @@ impl Format {
             | Format::Wounds
             | Format::SegmentHeader
             | Format::BackupManifest
+            | Format::Inventory
             | Format::Replaced => {
                 let end = bytes.trim_ascii_end().len();
                 let line = bytes[..end].iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
@@ -143,6 +148,7 @@ impl Format {
             Format::BackupManifest => Some(BackupManifest::decode(bytes).ok()?.encode()),
             Format::CatalogueName => catalogue::samples::read_name(bytes),
             Format::CatalogueHeader => catalogue::samples::read_header(bytes),
+            Format::Inventory => reread::<samples::RunInventory>(samples::INVENTORY, bytes),
             Format::Replaced => reread::<BTreeMap<String, u64>>(samples::REPLACED, bytes),
         }
     }

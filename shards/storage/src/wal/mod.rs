@@ -8,6 +8,7 @@
 mod batch;
 pub(crate) mod format;
 mod housekeeper;
+mod marks;
 mod reserve;
 mod segment;
 mod writer;
@@ -16,6 +17,7 @@ pub use batch::Batch;
 pub(crate) use batch::PendingRecord;
 pub(crate) use format::{DATA_AT, RecordHead, SegmentHeader};
 pub use housekeeper::WalHousekeeper;
+pub(crate) use marks::SegmentMark;
 pub(crate) use reserve::{create_anew, make_reserve};
 pub(crate) use segment::SegmentReader;
 pub use segment::{SegmentEnd, check_segment};

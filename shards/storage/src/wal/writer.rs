@@ -17,6 +17,7 @@
 use super::batch::Batch;
 use super::format::{DATA_AT, SegmentHeader};
 use super::housekeeper::{SharedLogFiles, Spare, WalHousekeeper};
+use super::marks::SegmentMark;
 use super::reserve::{create_anew, make_reserve};
 use super::{NEW_PATH, RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
@@ -165,6 +166,10 @@ impl<D: Disk> WalWriter<D> {
         write_batch(&open.file, buffer, open.offset).await.map_err(StorageError::io("write", &open.path))?;
         open.offset += bytes;
         open.written = open.written.max(end);
+        let segments = if has_room { Vec::new() } else { self.files.lock().segments.clone() };
+        if let Some(&id) = segments.last() {
+            SegmentMark { id, salt: open.salt }.set(&self.disk, &segments).await;
+        }
         Ok(())
     }
 

@@ -76,7 +76,7 @@ impl<D: Disk> Shard<D> {
         Ok(Shard::resume(disk.clone(), run_ready(recover(disk, sorted, options))?, options.wal))
     }
 
-    fn resume(disk: D, recovered: Recovered, wal: WalLimits) -> Shard<D> {
+    pub fn resume(disk: D, recovered: Recovered, wal: WalLimits) -> Shard<D> {
         let writer = WalWriter::resume(disk.clone(), recovered.position.clone(), wal);
         Shard { housekeeper: writer.housekeeper(disk), writer, recovered }
     }

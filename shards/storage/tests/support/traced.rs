@@ -168,6 +168,11 @@ impl TracedDisk {
         self.state().names.remove(path);
     }
 
+    /// Removes the marks of log segments. A segment whose first batch is torn has none.
+    pub fn lose_marks(&self) {
+        self.paths().iter().filter(|path| path.starts_with("has-")).for_each(|path| self.lose(path));
+    }
+
     pub fn put_file(&self, path: &str, bytes: &[u8]) {
         let mut state = self.state();
         let file = state.contents.len();

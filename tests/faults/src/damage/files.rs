@@ -13,6 +13,7 @@ pub enum FileKind {
     Identity,
     Manifest,
     Wounds,
+    Inventory,
     Replaced,
     Filter,
     Outline,
@@ -40,6 +41,7 @@ impl FileKind {
             ("runs", name) if name.starts_with("run-") => FileKind::Run,
             (_, "identity" | "identity.copy") => FileKind::Identity,
             (_, "manifest" | "manifest.copy") => FileKind::Manifest,
+            (_, "inventory") => FileKind::Inventory,
             (_, "wounds" | "wounds.copy") => FileKind::Wounds,
             _ => return None,
         })
@@ -66,7 +68,7 @@ impl Listing {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if rondo_storage::is_set_aside(&name) {
                 listing.set_aside += 1;
-            } else if name != "LOCK" && !name.starts_with("new-") && !name.starts_with("seal-") {
+            } else if name != "LOCK" && !["new-", "seal-", "has-"].iter().any(|prefix| name.starts_with(prefix)) {
                 let kind = FileKind::of(path).ok_or_else(|| format!("what is {} for?", path.display()))?;
                 listing.files.push((kind, path.to_owned()));
             }
