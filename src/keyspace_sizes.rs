@@ -3,6 +3,7 @@
 //! A node counts only what it stores. Keys are spread evenly over the ring, so the cluster-wide size is extrapolated
 //! from the node's share of the virtual nodes.
 
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 use rondo_storage::catalogue::KeyspaceCount;
@@ -19,7 +20,10 @@ pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceC
 /// replication.
 pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     let view = &status.view;
-    let is_counted = status.shards.iter().all(|shard| shard.report.catalogue.is_complete);
+    // A node that is still being repaired has too few keys to extrapolate from.
+    let is_counted =
+        status.sync.wounded_vnodes == 0 && status.shards.iter().all(|shard| shard.report.catalogue.is_complete);
+    let troubles = status.peers.iter().filter_map(|peer| peer.said?.troubles).fold(status.troubles, Troubles::and);
     // Maps a replication factor to the number of virtual nodes that this node stores. It is a cache: there are few
     // distinct factors.
     let mut kept_vnodes = std::collections::BTreeMap::new();
@@ -35,6 +39,7 @@ pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
             "keys": size.map(|size| size.keys),
             "bytes": size.map(|size| size.bytes),
             "is_estimate": size.is_none_or(|size| size.is_estimate || view.next.is_some()),
+            "lacks_keys": troubles.contains(Trouble::DataLost) && view.copies_of(keyspace) == 1,
         })
     };
     view.keyspaces.iter().map(size_json).collect()

@@ -60,7 +60,9 @@ impl Summary {
             let more = if 1 < partitions.len() { ", and links between other nodes are down too" } else { "" };
             format!("{} cannot reach {}{more}", names(&[*from]).list(), names(to).list())
         });
-        let mut said = Vec::new();
+        let facts = Facts { absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
+        let lost = troubles.remove(&Trouble::DataLost);
+        let mut said = Vec::from_iter(lost.map(|ids| describe(Trouble::DataLost, &names(&ids), &facts)));
         let refusing = troubles.remove(&Trouble::NoQuorum);
         if 0 < ring.vnodes_below_quorum || refusing.is_some() {
             let what = match ring.vnodes_below_quorum {
@@ -72,7 +74,6 @@ impl Summary {
             // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
             troubles.remove(&Trouble::OutOfReach);
         }
-        let facts = Facts { absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
         for (trouble, ids) in troubles {
             if Trouble::OutOfReach < trouble {
                 said.extend(partition.take().map(describe_partition));
@@ -145,6 +146,12 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             format!("A shard of {list} is not responding."),
             "Check the load and the disk of that machine; if the shard stays unresponsive, the node exits and \
              must be restarted."
+                .into(),
+        ),
+        Trouble::DataLost => (
+            format!("{list} lost data that no other node has: the affected keys cannot be read or listed."),
+            "`rondo damage list --data DIR` there shows what is missing. Stop that node, run `rondo damage accept --data \
+             DIR` and start it again; then restore the keys from a backup."
                 .into(),
         ),
         Trouble::LossWaits => (
@@ -393,6 +400,14 @@ mod tests {
             text,
             "Start n3 again. Only if that is impossible, run `rondo damage accept",
         );
+    }
+
+    #[test]
+    fn a_loss_that_no_replica_can_repair_is_named_before_all_other_problems() {
+        let text = "n1 lost data that no other node has: the affected keys cannot be read or listed.";
+        check([(&[Trouble::DataLost], IN_SYNC)], 0, text, "`rondo damage list --data DIR`");
+        let both = [(&[Trouble::DataLost][..], IN_SYNC), (&[Trouble::ShardSilent][..], IN_SYNC)];
+        check(both, 0, &format!("{text} There is 1 other problem."), "`rondo damage list --data DIR`");
     }
 
     #[test]

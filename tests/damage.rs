@@ -62,3 +62,42 @@ fn a_loss_is_told_exactly_and_stays_until_it_is_accepted() {
     let said = rondo(&["damage", "list", "--data", &data]);
     assert!(String::from_utf8_lossy(&said.stdout).starts_with("nothing is missing"));
 }
+
+#[test]
+fn each_verdict_listing_count_export_and_feed_of_a_single_node_reports_its_loss() {
+    const DAMAGED: i32 = 5;
+    const UNWELL: i32 = 6;
+    let mut cluster = TestCluster::start(1, 1);
+    let data = cluster.directory.path().join("n0");
+    (0..3).for_each(|key| cluster.put(&format!("k{key}"), "value"));
+    assert_eq!(cluster.rondo(&["scrub"]).status.code(), Some(DONE));
+    let files = std::fs::read_dir(data.join("layout-0001/shard-000/runs")).expect("a store").flatten();
+    let run = files.map(|file| file.path()).find(|path| path.to_string_lossy().contains("/run-")).expect("a run");
+    std::fs::remove_file(&run).expect("removed");
+    assert_eq!(cluster.rondo(&["scrub"]).status.code(), Some(DAMAGED), "the node still has the file open");
+    cluster.node(0).stop();
+    let data = data.display().to_string();
+    let listed = rondo(&["damage", "list", "--data", &data]);
+    assert!(String::from_utf8_lossy(&listed.stdout).contains("missing or replaced: runs/run-"), "{listed:?}");
+    cluster.node(0).restart();
+
+    let commands: [(&[&str], i32, &str); 5] = [
+        (&["status"], UNWELL, "lost data that no other node has"),
+        (&["keyspace", "list"], DAMAGED, "keys may be missing from the counts of carts, default"),
+        (&["export", "default"], REFUSED, "the only copy of some keys of default is lost"),
+        (&["watch", "--all", "--once"], REFUSED, "the only copy of some keys of default is lost"),
+        (&["scrub"], DAMAGED, "data that no other node has is lost"),
+    ];
+    assert!(eventually(|| cluster.rondo(&["status"]).status.code() == Some(UNWELL)));
+    for (command, code, words) in commands {
+        let output = cluster.rondo(command);
+        let printed = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+        assert!(output.status.code() == Some(code) && printed.contains(words), "{command:?}: {output:?}");
+    }
+    cluster.node(0).stop();
+    assert_eq!(rondo(&["damage", "accept", "--data", &data, "--yes"]).status.code(), Some(DONE));
+    cluster.node(0).restart();
+    for (command, ..) in commands {
+        assert!(eventually(|| cluster.rondo(command).status.code() == Some(DONE)), "{command:?}");
+    }
+}

@@ -141,6 +141,9 @@ pub struct ScannedPage {
     pub bytes: u64,
     /// Number of keys that were read for this page but skipped, because they belong to other keyspaces.
     pub skipped: usize,
+    /// True if the page may lack keys, because the shard has lost data in its ranges. The loss may have been repaired
+    /// for keyspaces with other replicas.
+    pub has_loss: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -43,6 +43,9 @@ numbered! {
         NoQuorum = 15,
         /// For several seconds, syncs of the log to disk have been taking hundreds of milliseconds each.
         DiskSlow = 16,
+        /// The node has lost data that no other replica has, and no operator has accepted the loss. This is the most
+        /// severe trouble, in spite of its number.
+        DataLost = 19,
         /// The operator's certificate for clients has expired.
         CertificateExpired = 20,
         /// The members do not all use the same cluster key (their shared secret), and this node is outside the larger
@@ -72,6 +75,7 @@ impl Trouble {
             Trouble::NoQuorum => "no-quorum",
             Trouble::DiskSlow => "disk-slow",
             Trouble::ScriptsStuck => "scripts-stuck",
+            Trouble::DataLost => "data-lost",
             Trouble::CertificateExpired => "certificate-expired",
             Trouble::ClusterKeyApart => "cluster-key-apart",
             Trouble::Unknown => "unknown",
@@ -94,6 +98,7 @@ impl Trouble {
             | Trouble::NonVoting
             | Trouble::NoQuorum
             | Trouble::DiskSlow
+            | Trouble::DataLost
             | Trouble::Unknown => true,
             Trouble::Behind
             | Trouble::ScriptsStuck

@@ -119,6 +119,11 @@ impl ClusterView {
         keyspace.replicas.clamp(1, self.ring.copies_max())
     }
 
+    /// True if the keyspace `name` exists and each of its keys has a single replica, so that no loss can be repaired.
+    pub fn has_one_copy(&self, name: &[u8]) -> bool {
+        self.keyspace(name).is_some_and(|keyspace| self.copies_of(keyspace) == 1)
+    }
+
     /// Looks up a keyspace by name. Also returns its replication factor, both for the current ring and for the one
     /// after a ring change.
     pub fn place(&self, name: &[u8]) -> Option<(&Keyspace, Copies)> {

@@ -142,6 +142,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
         | Trouble::DiskSlow
+        | Trouble::DataLost
         | Trouble::CertificateExpired
         | Trouble::ClusterKeyApart
         | Trouble::Unknown => false,

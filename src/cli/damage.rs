@@ -15,6 +15,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use rondo_protocol::ring::{VNode, shard_of};
+use rondo_storage::scrub::missing_files;
 use rondo_storage::{Identity, Keyring, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
 use serde_json::{Value, json};
 
@@ -191,8 +192,13 @@ fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> 
         let wounds = run_ready(Wounds::read(&disk)).map_err(|error| error.to_string())?;
         Ok(wounds.iter().map(|wound| wound_json(wound, shard, identity)).collect::<Vec<_>>())
     };
+    let unrecorded = |shard| match missing_files(&shard_path(data, identity, shard), keyring).as_deref() {
+        Ok([]) => None,
+        Ok(files) => Some(format!("missing or replaced: {}; the next start records the loss", files.join(", "))),
+        Err(error) => Some(error.to_string()),
+    };
     let describe = |shard| match read(shard) {
-        Ok(wounds) => json!({ "shard": shard, "wounds": wounds, "problem": null }),
+        Ok(wounds) => json!({ "shard": shard, "wounds": wounds, "problem": unrecorded(shard) }),
         Err(problem) => json!({ "shard": shard, "wounds": [], "problem": problem }),
     };
     (0..identity.shards).map(describe).collect()

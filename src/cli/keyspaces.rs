@@ -130,7 +130,17 @@ fn list(target: &AdminTarget) -> Outcome {
             [] => Ok(()),
             away => writeln!(out, "All members must delete them, and these are not responding: {}.", away.join(", ")),
         }
-    })
+    })?;
+    let lacking: Vec<&str> =
+        keyspaces.iter().filter(|one| one["lacks_keys"] == true).map(|one| one.text("name")).collect();
+    if lacking.is_empty() {
+        return Ok(Exit::Done);
+    }
+    let what = format!(
+        "keys may be missing from the counts of {}: a node has lost data; see `rondo status`",
+        lacking.join(", ")
+    );
+    Err(Failure::new(Exit::Damaged, what))
 }
 
 /// Returns a copy of `keyspace` with its key count and size in bytes added. The numbers come from `cluster`, the node's
@@ -138,7 +148,7 @@ fn list(target: &AdminTarget) -> Outcome {
 fn with_size(keyspace: &Value, cluster: &Value) -> Value {
     let size = cluster.list("keyspace_sizes").iter().find(|size| size["name"] == keyspace["name"]);
     let mut keyspace = keyspace.clone();
-    for field in ["keys", "bytes", "is_estimate"] {
+    for field in ["keys", "bytes", "is_estimate", "lacks_keys"] {
         keyspace[field] = size.map_or(Value::Null, |size| size[field].clone());
     }
     keyspace

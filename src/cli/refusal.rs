@@ -46,6 +46,11 @@ fn describe(
                  {replicas} nodes (N = {replicas}){few}; use {most}, one, quorum or all"
             ))
         }
+        (Refusal::Unreadable, Some(Keyspace { replicas, .. })) if usize::from(*replicas).min(nodes) == 1 => {
+            Some(format!(
+                "the only copy of some keys of {asked} is lost or unreadable: `rondo status` names the node and the remedy"
+            ))
+        }
         _ => None,
     }
 }

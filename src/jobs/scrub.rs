@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use rondo_protocol::repair::RepairCommand;
+use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store, rest_times};
 use rondo_storage::{Keyring, damaged_parts};
@@ -64,6 +65,11 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     });
     let ended = of_shards.len();
     of_shards.into_iter().for_each(|of_shard| found.add(of_shard));
+    let has_lost = lifecycle.with_node(|node| node.status().troubles.contains(Trouble::DataLost));
+    if found.damaged == 0 && has_lost == Some(true) {
+        let what = "data that no other node has is lost; `rondo damage list --data DIR` shows what".to_owned();
+        found.note(plan.data.display().to_string(), what);
+    }
     if !job.is_cancelled() {
         // Start a full anti-entropy repair in the background. The regular incremental repair checks only recently
         // written objects.

@@ -149,6 +149,10 @@ impl KeyAsker {
 /// Handles one page of the store scan for a key listing.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyScan(scan)) = operations.get_mut(ticket) else { return };
+    if page.has_loss && cx.state.view.has_one_copy(&scan.ask.keyspace) {
+        let progress = scan.refuse(Refusal::Unreadable, cx);
+        return operations.settle(ticket, progress);
+    }
     if !scan.take(page, cx) {
         return cx.scan_keyspace(ticket, vec![scan.rest], scan.ask.keyspace.clone());
     }

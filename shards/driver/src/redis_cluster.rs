@@ -145,6 +145,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::MergeBacklog
         | Trouble::NoQuorum
         | Trouble::DiskSlow
+        | Trouble::DataLost
         | Trouble::CertificateExpired
         | Trouble::ClusterKeyApart
         | Trouble::Unknown => false,

@@ -9,7 +9,7 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::ticket::Ticket;
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
-use rondo_storage::{Lsn, Scan, ScanEntry, Scanned};
+use rondo_storage::{Lsn, Scan, ScanEntry, Scanned, Wounds};
 
 use crate::output::Outputs;
 use crate::shard::Shard;
@@ -29,7 +29,7 @@ impl Shard {
         let (bytes_max, entries_max) = (SCAN_BYTES_MAX, SCAN_ENTRIES_MAX);
         let scan = Scan { tag: ticket.to_u64(), ranges, whole, since, keyspace, bytes_max, entries_max };
         match self.store.scan_in_memory(scan) {
-            Ok(scanned) => self.follow_ups.push_back(page_of(scanned)),
+            Ok(scanned) => self.follow_ups.push_back(page_of(scanned, self.store.wounds())),
             Err(scan) => self.cold_reads.scan(scan),
         }
     }
@@ -43,13 +43,21 @@ impl Shard {
             let keys = keys.filter_map(|(_, routed)| ObjectKey::from_routed(routed)).collect();
             self.meet_damage(now, wounds, keys, out);
         }
-        self.handle(now, page_of(scanned), out);
+        let page = page_of(scanned, self.store.wounds());
+        self.handle(now, page, out);
     }
 }
 
-fn page_of(scanned: Scanned) -> Event {
+fn page_of(scanned: Scanned, wounds: &Wounds) -> Event {
+    let has_loss = scanned.has_loss(wounds);
     let objects = scanned.entries.into_iter().filter_map(object_of).collect();
-    let page = ScannedPage { objects, upto: scanned.upto.map(Token), bytes: scanned.bytes, skipped: scanned.skipped };
+    let page = ScannedPage {
+        objects,
+        upto: scanned.upto.map(Token),
+        bytes: scanned.bytes,
+        skipped: scanned.skipped,
+        has_loss,
+    };
     Event::Scanned { ticket: Ticket::from_u64(scanned.scan.tag), page }
 }
 

@@ -13,7 +13,7 @@ use crate::memtable::Entry;
 use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError, split_stored_key};
-use crate::wounds::Wound;
+use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -98,6 +98,14 @@ impl Scanned {
         let upto = self.upto.unwrap_or(u128::MAX);
         let begun = self.scan.ranges.iter().take_while(|&&(first, _)| first <= upto);
         begun.map(|&(first, last)| (first, last.min(upto))).collect()
+    }
+
+    /// True if the page may lack objects that the scan asks for, because `wounds` has a loss in its token ranges.
+    pub fn has_loss(&self, wounds: &Wounds) -> bool {
+        let is_asked_for = |wound: &&Wound| wound.cause.is_loss() && self.scan.wants(wound.upto);
+        let overlaps =
+            |wound: &Wound| self.covered().iter().any(|&(first, last)| first <= wound.to && wound.from <= last);
+        wounds.iter().filter(is_asked_for).any(overlaps)
     }
 
     /// Merges memtable entries into this scan page. `newer` must contain all memtable entries within the page's token

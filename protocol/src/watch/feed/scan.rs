@@ -127,6 +127,9 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
     if generation != cx.state.feeds.tail.end().generation || serve::admit(&request, cx.state).is_err() {
         return serve::begin(request, operations, cx);
     }
+    if found.has_loss && cx.state.view.has_one_copy(&request.query.filter.selection.keyspace) {
+        return serve::refuse(&request, Refusal::Unreadable, cx);
+    }
     let mut page = Page::new(&request.query.filter);
     let mut next = found.upto.unwrap_or(last).0.checked_add(1).map(Token);
     for object in found.objects.iter().filter(|object| request.query.filter.selection.contains(&object.key)) {

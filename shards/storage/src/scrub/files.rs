@@ -9,6 +9,8 @@ use crate::limits::SCRUB_SEGMENT_BYTES_MAX;
 use crate::manifest::Manifest;
 use crate::record::Lsn;
 use crate::recovery::segment_ids;
+use crate::runs::missing_runs;
+use crate::sorted_store::STORE_DIR;
 use crate::wal::{DATA_AT, SegmentEnd, SegmentHeader, SegmentId, SegmentMark, WAL_DIR, check_segment};
 use crate::wounds::Wounds;
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -82,6 +84,15 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
         thread::sleep(began.elapsed() * rest_times);
     }
     found
+}
+
+/// Returns the runs and log segments that a shard must have and lacks. Reads none of their records.
+pub fn missing_files(shard_path: &Path, keyring: &Keyring) -> Result<Vec<String>, StorageError> {
+    let [disk, store] =
+        [shard_path.to_owned(), shard_path.join(STORE_DIR)].map(|path| StdDisk::of_existing(path, keyring));
+    let runs = missing_runs(&disk, &store).map_err(StorageError::io("check", STORE_DIR))?;
+    let segments = run_ready(missing_segments(&disk))?.into_iter().map(SegmentId::path);
+    Ok(runs.into_iter().map(|(run, _)| format!("{STORE_DIR}/{run}")).chain(segments).collect())
 }
 
 /// Returns the marked segments that the log still needs, and whose files are missing or belong to another log.

@@ -7,7 +7,7 @@
 mod files;
 mod store;
 
-pub use files::{check_shard_files, check_shard_log};
+pub use files::{check_shard_files, check_shard_log, missing_files};
 pub(crate) use store::StretchCheck;
 pub use store::check_shard_store;
 
