@@ -49,6 +49,7 @@ mod released;
 mod rest;
 mod restore;
 mod scripts;
+mod self_signed;
 mod settings;
 mod support;
 mod transfer;

@@ -73,6 +73,7 @@ pub mod retry;
 pub mod routing;
 pub mod session;
 pub mod tls;
+mod trust;
 pub mod update;
 pub mod watch;
 

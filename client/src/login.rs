@@ -7,12 +7,14 @@ use std::sync::Arc;
 use rondo_protocol::access::is_same_machine;
 use rondo_protocol::text;
 use rondo_protocol::wire::hello::CLUSTER_CERTIFICATE_ALPN;
-use rustls::client::Resumption;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::aws_lc_rs as library;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::version::TLS13;
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
+
+use crate::trust::CaFileVerifier;
 
 /// A user name and password, and the certificate authorities (CAs) that authenticate the nodes. Cheap to clone.
 ///
@@ -79,16 +81,18 @@ impl Login {
     }
 
     /// Enables TLS and trusts nodes whose certificate is signed by a CA in `pem`, the output of `rondo cluster ca`.
-    /// Text around the certificates is ignored. Replaces the CAs of an earlier call.
+    /// A self-signed certificate of a node is its own CA. Text around the certificates is ignored.
+    /// Replaces the CAs of an earlier call.
     ///
     /// # Errors
     /// `pem` contains no certificate, or one that cannot be parsed.
     pub fn trust_pem(self, pem: impl AsRef<[u8]>) -> Result<Login, CaFileError> {
         let text = &*text::without_mark(pem.as_ref());
-        let mut authorities = RootCertStore::empty();
+        let (mut authorities, mut trusted) = (RootCertStore::empty(), Vec::new());
         for (number, certificate) in (1..).zip(CertificateDer::pem_slice_iter(text)) {
             let bad = |reason: String| CaFileError::BadCertificate { number, reason };
             let certificate = certificate.map_err(|error| bad(error.to_string()))?;
+            trusted.push(certificate.clone());
             authorities.add(certificate).map_err(|error| bad(error.to_string()))?;
         }
         if authorities.is_empty() {
@@ -98,10 +102,14 @@ impl Login {
         // client and node.
         let mut library = library::default_provider();
         library.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
-        let mut config = ClientConfig::builder_with_provider(Arc::new(library))
+        let library = Arc::new(library);
+        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), Arc::clone(&library)).build();
+        let chains = chains.expect("there is an authority, and no revocation list");
+        let mut config = ClientConfig::builder_with_provider(library)
             .with_protocol_versions(&[&TLS13])
             .expect("the library has TLS 1.3")
-            .with_root_certificates(authorities)
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(CaFileVerifier { chains, trusted }))
             .with_no_client_auth();
         config.resumption = Resumption::disabled();
         Ok(Login { tls: Some(Arc::new(config)), ..self })

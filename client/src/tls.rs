@@ -102,6 +102,14 @@ pub fn explain(error: &io::Error) -> Option<String> {
         _ => return None,
     };
     Some(match certificate {
+        CertificateError::NotValidForNameContext { expected, presented } if presented.is_empty() => {
+            let kind = if matches!(expected, ServerName::IpAddress(_)) { "IP" } else { "DNS" };
+            format!(
+                "its certificate has no subjectAltName, and its common name does not count: reissue its tls-cert, \
+                 with `openssl req -addext subjectAltName={kind}:{}`",
+                expected.to_str()
+            )
+        }
         CertificateError::NotValidForNameContext { expected, .. } => {
             let host = expected.to_str();
             format!("its certificate is not for {host}: add {host} to http-hosts of the node, or to its tls-cert")

@@ -4,6 +4,7 @@
 //! Needs root and loop devices; without them each test prints `SKIPPED`.
 
 mod full;
+mod unusual;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};

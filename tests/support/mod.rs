@@ -418,6 +418,16 @@ impl Mount {
         Mount::new(place, &["-t", "tmpfs", "-o", options, "rondo-test"])
     }
 
+    /// Mounts a ramfs, which reports no sizes. Returns `None` if this user is not permitted to mount.
+    pub fn ramfs(place: &Path) -> Option<Mount> {
+        Mount::new(place, &["-t", "ramfs", "rondo-test"])
+    }
+
+    /// Mounts the file system on `device`. Returns `None` if that is not permitted or not supported.
+    pub fn device(device: &str, place: &Path) -> Option<Mount> {
+        Mount::new(place, &[device])
+    }
+
     /// Bind-mounts `directory` at `place`. Returns `None` if this user is not permitted to mount.
     pub fn bind(directory: &Path, place: &Path) -> Option<Mount> {
         Mount::new(place, &["--bind", directory.to_str().expect("the path is text")])

@@ -12,6 +12,8 @@ use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
+/// Above this limit the kernel throttles all processes of the group. Cgroup v1 has no such limit.
+const THROTTLE: &str = "memory.high";
 /// The object caches leave `1 / RESERVE_PARTS` of the machine's or cgroup's memory free. This reserve is for other
 /// programs, and for rondo's needs other than caching.
 const RESERVE_PARTS: u64 = 4;
@@ -69,14 +71,17 @@ impl Scope {
     /// Reads the total and available memory of a cgroup, given the path of its limit file. Returns `None` if the cgroup
     /// has no limit below `machine_bytes`.
     fn of_group(limit_file: &str, machine_bytes: u64) -> Option<Scope> {
-        let total: u64 = read_limit(limit_file)?.parse().ok().filter(|limit| *limit < machine_bytes)?;
+        let read = |name| read_limit(&Path::new(limit_file).with_file_name(name).to_string_lossy());
+        // In cgroup v1, this is the only trace of parent groups that a container cannot see.
+        let inherited = read("memory.stat").and_then(|text| number_of(&text, "hierarchical_memory_limit"));
+        let own = [read_limit(limit_file), read(THROTTLE)].into_iter().filter_map(|limit| limit?.parse().ok());
+        let total: u64 = own.chain(inherited).min().filter(|limit| *limit < machine_bytes)?;
         let (usage, prefix) = match limit_file.ends_with(MEMORY.legacy) {
             true => ("memory.usage_in_bytes", "total_"),
             false => ("memory.current", ""),
         };
-        let read = |name| fs::read_to_string(Path::new(limit_file).with_file_name(name)).ok();
         let available = || {
-            let (used, statistics) = (read(usage)?.trim().parse().ok()?, read("memory.stat")?);
+            let (used, statistics) = (read(usage)?.parse().ok()?, read("memory.stat")?);
             let page_cache = |list| number_of(&statistics, &format!("{prefix}{list}_file"));
             Some((total + page_cache("active")? + page_cache("inactive")?).saturating_sub(used))
         };
@@ -112,6 +117,23 @@ mod tests {
         assert_eq!(headroom("MemTotal:   4000 kB\nMemAvailable: 900 kB\n"), Some(-100 << 10));
         assert_eq!(headroom("MemTotal:   4000 kB\nMemAvailable: much\n"), None);
         assert!(memory_of_machine().is_some_and(|bytes| bytes > 1 << 20));
+    }
+
+    #[test]
+    fn the_lowest_of_the_hard_the_throttling_and_the_inherited_limit_counts() -> io::Result<()> {
+        let inherited = ("memory.stat", "cache 5\nhierarchical_memory_limit 600\n");
+        for (files, total) in [
+            ([(MEMORY.unified, "max"), (THROTTLE, "700")], Some(700)),
+            ([(MEMORY.unified, "500"), (THROTTLE, "700")], Some(500)),
+            ([(MEMORY.unified, "max"), (THROTTLE, "max")], None),
+            ([(MEMORY.legacy, "9223372036854771712"), inherited], Some(600)),
+        ] {
+            let group = tempfile::tempdir()?;
+            files.iter().try_for_each(|(name, text)| fs::write(group.path().join(name), text))?;
+            let scope = Scope::of_group(&group.path().join(files[0].0).to_string_lossy(), 2000);
+            assert_eq!(scope.map(|scope| scope.total), total, "{files:?}");
+        }
+        Ok(())
     }
 
     #[test]

@@ -13,14 +13,14 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
 use flume::Sender;
 use rondo_storage::limits::PAGE_BYTES;
-use rondo_storage::{DataFile, Disk, DiskFile, Keyring};
+use rondo_storage::{DataFile, Disk, DiskFile, Keyring, use_direct_io};
 
 use super::page_buffer::{PageBuffer, Spare};
 
@@ -90,15 +90,12 @@ async fn ask<T: Send + 'static>(
         .unwrap_or_else(|_| Err(io::Error::other("internal error: the disk operation ended without a result")))
 }
 
-/// Opens a file with `O_DIRECT` if the file system allows it. The write-ahead log gains nothing from the page cache,
+/// Opens a file with `O_DIRECT` if the disk allows it. The write-ahead log gains nothing from the page cache,
 /// because it is read only at startup.
 fn open_direct(path: &Path, mut options: OpenOptions) -> io::Result<File> {
-    options.read(true).write(true);
-    match options.clone().custom_flags(libc::O_DIRECT).open(path) {
-        // Retry without `O_DIRECT`, and accept an existing file, because the failed call may have created it.
-        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => options.create(true).create_new(false).open(path),
-        opened => opened,
-    }
+    let file = options.read(true).write(true).open(path)?;
+    use_direct_io(&file);
+    Ok(file)
 }
 
 impl Disk for ThreadDisk {

@@ -62,8 +62,8 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
         }
         // Match on the debug text, because the verifier has no error variant for a CA certificate used as a leaf.
         Err(error) if format!("{error:?}").contains("CaUsedAsEndEntity") => {
-            "is a CA certificate, which `rondo` and other clients refuse: use it to sign a server certificate with \
-             CA:FALSE"
+            "is a CA certificate: clients need it as their CA file, and those of rondo 0.2.0 and older refuse it; to \
+             avoid that, make it with `-addext basicConstraints=critical,CA:FALSE`"
         }
         // Verification fails because the file holds no issuer certificate. That is normal, so give no warning.
         Err(_) if issuers.is_empty() => return None,

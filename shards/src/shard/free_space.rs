@@ -18,8 +18,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use rondo_storage::Room;
 use rondo_storage::limits::{DISK_STALLED_AFTER, PAGE_BYTES};
+use rondo_storage::{Room, use_direct_io};
+use rustix::fs::{OFlags, fcntl_getfl};
 
 use crate::limits::{INODES_FREE_MIN, SPACE_LOOK_INTERVAL};
 
@@ -41,6 +42,10 @@ impl Reading {
     /// capped at an eighth of the disk. To avoid flapping, the thresholds are higher if the previous result (`before`)
     /// was a shortage.
     fn judge(self, before: Room, keep_free_bytes: u64) -> Room {
+        // A file system without sizes, such as ramfs, reports zeros.
+        if self.total_bytes == 0 {
+            return Room::Unknown;
+        }
         let keep = keep_free_bytes.min(self.total_bytes / 8);
         let (bytes_needed, inodes_needed) =
             if before.is_little() { (keep + keep / 4, 2 * INODES_FREE_MIN) } else { (keep, INODES_FREE_MIN) };
@@ -203,9 +208,14 @@ impl Probe {
     fn write(&mut self) {
         let at = self.buffer.as_ptr().align_offset(PAGE_BYTES);
         let page = &self.buffer[at..at + PAGE_BYTES];
+        // Without direct I/O, only a sync reaches the disk.
+        let is_direct = |file: &File| fcntl_getfl(file).is_ok_and(|flags| flags.contains(OFlags::DIRECT));
+        let write = |file: &File| {
+            file.write_all_at(page, 0).and_then(|()| if is_direct(file) { Ok(()) } else { file.sync_data() })
+        };
         let written = match &self.file {
-            Some(file) => file.write_all_at(page, 0).map(|()| None),
-            None => open(&self.path).and_then(|file| file.write_all_at(page, 0).map(|()| Some(file))),
+            Some(file) => write(file).map(|()| None),
+            None => open(&self.path).and_then(|file| write(&file).map(|()| Some(file))),
         };
         match written {
             Ok(Some(opened)) => self.file = Some(opened),
@@ -216,8 +226,9 @@ impl Probe {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    let direct = rustix::fs::OFlags::DIRECT.bits() as i32;
-    OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).custom_flags(direct).open(path)
+    let file = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(path)?;
+    use_direct_io(&file);
+    Ok(file)
 }
 
 // A hung disk must be detected within two seconds. Detection takes at most the interval between two checks plus the
@@ -232,6 +243,11 @@ mod tests {
 
     fn of(free_mib: u64, total_mib: u64, free_inodes: u64) -> Reading {
         Reading { free_bytes: free_mib * MIB, total_bytes: total_mib * MIB, free_inodes, total_inodes: 10_000 }
+    }
+
+    #[test]
+    fn a_file_system_without_sizes_is_not_full() {
+        assert_eq!(of(0, 0, 0).judge(Room::Unknown, 256 * MIB), Room::Unknown);
     }
 
     #[test]

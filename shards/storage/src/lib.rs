@@ -61,7 +61,7 @@ mod wounds;
 pub use checkpoint::{finish_checkpoint, seal_log, write_checkpoint};
 pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError, Keyring};
 pub use cold_get::{ColdGet, ColdStep, PageRead};
-pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready};
+pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready, use_direct_io};
 pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Takes};
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
 pub use filter::KeyFilter;

@@ -1,20 +1,33 @@
-//! Direct I/O for run files. Offsets, lengths and buffer addresses must be page-aligned.
+//! Direct I/O for runs and the log. Offsets, lengths and buffer addresses must be page-aligned.
 
 use super::data_file::DataFile;
 use crate::limits::PAGE_BYTES;
 use core::ops::Range;
-use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Switches a file to direct I/O. Returns false if it keeps using the page cache, because its file system refuses or
-/// its length is not a whole number of pages.
+/// Switches a file to direct I/O in whole pages. Returns false if it keeps using the page cache, because its file
+/// system refuses, or because its device has sectors that are larger than a page.
+pub fn use_direct_io(file: &File) -> bool {
+    // Setting the flag succeeds on large sectors too; only the reads and writes fail. A kernel that does not report the
+    // alignment leaves it at 0, and does not support such sectors.
+    let about = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+    let alignment = about.map_or(0, |about| about.stx_dio_offset_align.max(about.stx_dio_mem_align));
+    alignment as usize <= PAGE_BYTES && add_flag(file, OFlags::DIRECT)
+}
+
+/// Prepares a run for direct I/O, if its length is a whole number of pages. Returns false if it keeps using the page
+/// cache.
 pub(super) fn enable(file: &File) -> bool {
-    let add = |flag| fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | flag)).is_ok();
     // Disable access time updates, which can block on the file system's journal. This works only for the file's owner.
-    add(OFlags::NOATIME);
-    file.metadata().is_ok_and(|about| about.len().is_multiple_of(PAGE_BYTES as u64)) && add(OFlags::DIRECT)
+    add_flag(file, OFlags::NOATIME);
+    file.metadata().is_ok_and(|about| about.len().is_multiple_of(PAGE_BYTES as u64)) && use_direct_io(file)
+}
+
+fn add_flag(file: &File, flag: OFlags) -> bool {
+    fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | flag)).is_ok()
 }
 
 /// Allocates a buffer, and returns it with a page-aligned range of `bytes` bytes within it.

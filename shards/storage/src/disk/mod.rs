@@ -15,6 +15,7 @@ mod std_disk;
 
 pub use data_file::{DataFile, MissingKey};
 pub(crate) use data_file::{Wrapped, read_file, wrap_again, wrapped, wrapped_file};
+pub use direct::use_direct_io;
 pub use raw_file::RawFile;
 pub(crate) use std_disk::StdFile;
 pub use std_disk::{StdDisk, run_ready};

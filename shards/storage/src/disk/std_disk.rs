@@ -139,7 +139,8 @@ impl Disk for StdDisk {
     }
 
     fn space(&self) -> Option<DiskSpace> {
-        let said = rustix::fs::statvfs(&*self.root).ok()?;
+        // A file system without sizes, such as ramfs, reports zeros.
+        let said = rustix::fs::statvfs(&*self.root).ok().filter(|said| 0 < said.f_blocks)?;
         Some(DiskSpace {
             free_bytes: said.f_bavail.saturating_mul(said.f_frsize),
             total_bytes: said.f_blocks.saturating_mul(said.f_frsize),
