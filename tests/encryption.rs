@@ -140,6 +140,22 @@ fn without_the_key_files_are_plain_and_with_it_they_are_encrypted_while_they_are
     check(&cluster);
 }
 
+#[test]
+fn an_idle_node_that_gets_a_key_removes_a_plain_log_whose_records_are_all_stored() {
+    let mut cluster = TestCluster::start(1, 1);
+    cluster.put("key", MARKERS[2]);
+    assert!(cluster.rondo(&["scrub"]).status.success());
+    cluster.node(0).stop();
+    use_keys(&mut cluster, "a");
+    cluster.node(0).restart();
+    let data = data_of(&cluster);
+    assert!(eventually(|| files_with(&MARKERS, &data).is_empty()), "{}", files_with(&MARKERS, &data));
+    cluster.node(0).kill();
+    cluster.node(0).restart();
+    cluster.log_in();
+    assert!(cluster.rondo(&["get", "key"]).stdout.starts_with(MARKERS[2].as_bytes()));
+}
+
 /// The node must refuse its directory with these words and change nothing.
 fn refused(node: &mut TestNode, data: &Path, words: &str) {
     let before = files_in(data);

@@ -51,3 +51,20 @@ fn a_small_keyspace_beside_a_large_one_is_listed_counted_and_dropped() {
     assert!(eventually(|| create(&cluster)), "the name is free again");
     assert!(eventually(|| listed() == Some(0) && size(&cluster, "settings").0 == Some(0)));
 }
+
+#[test]
+fn an_idle_node_frees_the_space_of_a_dropped_keyspace() {
+    let cluster = TestCluster::start(1, 1);
+    let order = |words: &[&str]| assert!(cluster.nodes()[0].order(words).status.success(), "{words:?}");
+    order(&["keyspace", "create", "pictures"]);
+    let value = "v".repeat(50_000);
+    cluster.batch(
+        (0..80)
+            .map(|number| json!({ "op": "put", "keyspace": "pictures", "key": format!("k{number}"), "value": value })),
+    );
+    order(&["scrub"]);
+    let stored = || rondo_storage::disk_bytes(&cluster.directory.path().join("n0/layout-0001/shard-000/runs"));
+    assert!(4_000_000 < stored());
+    order(&["keyspace", "drop", "pictures", "--yes"]);
+    assert!(eventually(|| stored() < 1_000_000), "{} bytes", stored());
+}

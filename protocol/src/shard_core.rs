@@ -285,6 +285,11 @@ impl ShardCore {
         self.state.repair.incomplete.count()
     }
 
+    /// The number of dropped keyspaces whose keys this shard has removed since its start.
+    pub fn keyspaces_removed(&self) -> u64 {
+        self.state.repair.dropped_keyspaces.removed
+    }
+
     /// True if this shard is ready for the next round of tombstone garbage collection. It must be fully repaired, and
     /// hold no hints and no keys of dropped keyspaces. All operations started before the last topology change must have
     /// ended.

@@ -27,6 +27,8 @@ pub(crate) struct DroppedKeyspaces {
     owed: BTreeSet<Bytes>,
     /// The dropped keyspace whose keys are being removed.
     begun: Option<Bytes>,
+    /// The number of keyspaces whose removal has ended since the start.
+    pub(crate) removed: u64,
 }
 
 fn name_of(name: &str) -> Bytes {
@@ -36,7 +38,7 @@ fn name_of(name: &str) -> Bytes {
 impl DroppedKeyspaces {
     /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart.
     pub(super) fn new(view: &ClusterView) -> DroppedKeyspaces {
-        DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None }
+        DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None, removed: 0 }
     }
 
     /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
@@ -57,7 +59,7 @@ impl DroppedKeyspaces {
     /// Marks the dropped keyspace that is being removed as done: all its keys were scanned, and their removals are
     /// durable.
     pub(super) fn surveyed(&mut self) {
-        self.begun = None;
+        self.removed += u64::from(self.begun.take().is_some());
     }
 }
 

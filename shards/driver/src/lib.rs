@@ -26,6 +26,7 @@ pub mod clients;
 mod cold_reads;
 mod control;
 mod cursors;
+mod delete_flush;
 mod device_reads;
 mod device_share;
 mod disk;

@@ -13,6 +13,9 @@ pub const NOTE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// Interval at which a shard measures the sizes of its files; a checkpoint also triggers a measurement. One measurement
 /// inspects a few hundred files.
 pub const SIZES_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest time without a checkpoint while the memtable holds deletes. It bounds how long an idle shard keeps the
+/// space of deleted values, and costs at most one small run in this time.
+pub const DELETES_FLUSHED_AFTER: Duration = Duration::from_secs(600);
 /// Time between two maintenance steps of the catalogue (the index of key names). A step takes about a tenth of this
 /// time.
 pub const CATALOGUE_STEP_INTERVAL: Duration = Duration::from_millis(100);

@@ -59,6 +59,7 @@ use crate::checkpoint::Checkpoint;
 use crate::cold_reads::ColdReads;
 use crate::control::{Control, Rate};
 use crate::cursors::CursorSaver;
+use crate::delete_flush::DeleteFlush;
 use crate::device_reads::DeviceReads;
 use crate::device_share::DeviceShare;
 use crate::disk::DiskLook;
@@ -89,6 +90,7 @@ pub struct Shard {
     pub(crate) jobs: Jobs,
     pub(crate) maintenance: Maintenance,
     pub(crate) cursor_saver: CursorSaver,
+    pub(crate) delete_flush: DeleteFlush,
     pub(crate) catalogue: CatalogueJobs,
     pub(crate) introduction: Introduction,
     pub(crate) sync: SyncState,
@@ -202,6 +204,7 @@ impl Shard {
             jobs: Jobs::new(index, &manifest, directory),
             maintenance: Maintenance::default(),
             cursor_saver,
+            delete_flush: DeleteFlush::default(),
             catalogue: CatalogueJobs::default(),
             calls: Calls::new(introduction.life),
             introduction,
@@ -281,6 +284,7 @@ impl Shard {
         self.maintain(now, out);
         self.save_cursors_if_due(now.instant);
         self.tick_catalogue(now);
+        self.flush_deletes_if_due(now.instant);
     }
 
     /// Runs the timeouts that are due, without the periodic work of a tick. Call it at [`Shard::next_wake`].

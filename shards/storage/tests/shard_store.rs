@@ -249,3 +249,18 @@ fn only_the_sorted_store_can_tell_of_keys_on_their_way_past_the_log() {
     store.take_filter(nothing);
     assert_eq!(find(&mut store), None, "a merge has ended, and they are still on their way");
 }
+
+#[test]
+fn only_deletes_make_an_early_checkpoint_due_and_never_beside_another_one() {
+    let (disk, mut sorted) = (crate::support::traced::TracedDisk::default(), rondo_storage::MemorySortedStore::new());
+    let mut shard = crate::support::Shard::open(&disk, &mut sorted, crate::support::small_options()).expect("fresh");
+    shard.put(1, b"one".to_vec()).expect("written");
+    assert!(shard.recovered.store.flush_deletes() && !shard.recovered.store.checkpoint_due());
+    let frozen = shard.recovered.store.freeze().expect("a table");
+    shard.remove(1);
+    shard.commit().expect("written");
+    let store = &mut shard.recovered.store;
+    assert!(!store.flush_deletes() && !store.is_overloaded());
+    store.checkpointed(frozen.last_lsn());
+    assert!(store.flush_deletes() && store.checkpoint_due());
+}

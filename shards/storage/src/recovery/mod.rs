@@ -147,10 +147,12 @@ pub async fn recover<D: Disk>(
     // are counted as they are written.
     let ended = on_disk.live.iter().rev().skip(1);
     replay.store.count_log_files(ended.map(|live| live.header.bytes).sum());
-    if on_disk.live.iter().any(|live| live.awaits_encryption) {
-        replay.store.want_checkpoint();
-    }
+    let awaits_encryption = on_disk.live.iter().any(|live| live.awaits_encryption);
     let mut recovered = settle::settle(disk, replay, directory, on_disk, &options).await?;
+    // An unencrypted log ends with the next checkpoint. If there is nothing to write, it can be removed at once.
+    if awaits_encryption && !settle::remove_spent_log(disk, &mut recovered).await {
+        recovered.store.want_checkpoint();
+    }
     if let Some(store) = sorted.catalogue() {
         recovered.values = store.values();
         if recovered.report.has_lost() && !recovered.report.is_fresh {

@@ -110,6 +110,27 @@ async fn clear<D: Disk>(
     Ok(Vec::new())
 }
 
+/// Removes all log segments if the sorted store has all their records. Returns false if it lacks some, or if the disk
+/// refuses; the next checkpoint then removes the segments.
+pub(super) async fn remove_spent_log<D: Disk>(disk: &D, recovered: &mut Recovered) -> bool {
+    let Recovered { store, position, manifest, report, .. } = recovered;
+    if manifest.upto < store.last_lsn() {
+        return false;
+    }
+    let remove = async {
+        let next = Manifest { first_segment: Lsn(0), ..manifest.clone() };
+        next.write(disk).await?;
+        *manifest = next;
+        while let Some(path) = position.segments.last().map(|id| id.path()) {
+            disk.remove(&path).await.map_err(StorageError::io("remove", &path))?;
+            position.segments.pop();
+            report.segments_removed += 1;
+        }
+        disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync", WAL_DIR))
+    };
+    remove.await.inspect_err(|error| tracing::warn!(%error, "cannot remove the unencrypted write-ahead log")).is_ok()
+}
+
 /// Preallocates the log's reserve, a file that holds space for use on a full disk, and returns its size. Returns 0 if
 /// there is no space for it. An existing reserve is kept even if it has shrunk, because the shard enlarges it again
 /// later.

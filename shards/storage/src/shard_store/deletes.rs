@@ -18,6 +18,15 @@ impl ShardStore {
             || SEGMENT_BYTES <= self.log_bytes
     }
 
+    /// Makes a checkpoint due if the memtable holds deletes. Returns false and does nothing while a checkpoint is in
+    /// progress, because writes are refused while a second one is due.
+    pub fn flush_deletes(&mut self) -> bool {
+        if !self.frozen.is_owed() && self.frozen_upto < self.active.last_delete {
+            self.want_checkpoint();
+        }
+        !self.frozen.is_owed()
+    }
+
     /// Collects the deletes newer than the LSN `since` into a memtable for [`SortedStore::write_deletes`]. Also returns
     /// the last LSN that is durable in the log. Returns `None` if there are no such deletes.
     ///
