@@ -8,6 +8,7 @@ use super::engine::damaged;
 use super::names::NameTable;
 use super::ranges::TokenRanges;
 use super::sampling::LEVEL_MAX;
+use super::sizes::BYTE_LEVEL_MAX;
 use crate::record::{Lsn, LsnNumber};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,10 @@ pub(super) struct CatalogueHeader {
     /// `(keyspace, target level, complete level)`. At level L, one key in 2^L is sampled. The complete level is the
     /// lowest one whose sampled keys are all indexed already.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
+    /// The target and the complete byte level of each keyspace in `sampled`. A keyspace without them has no sample by
+    /// size yet.
+    #[serde(default)]
+    pub(super) byte_levels: Vec<(u8, u8)>,
 }
 
 impl CatalogueHeader {
@@ -59,7 +64,11 @@ impl CatalogueHeader {
             return Err(damaged(format!("unsupported header version {}, expected {VERSION}", header.version)));
         }
         let is_level = |(_, level, counted_level): &(_, u8, u8)| level <= counted_level && *counted_level <= LEVEL_MAX;
-        let is_valid = header.stale.is_in_order() && header.sampled.iter().all(is_level);
+        let is_byte_level =
+            |(level, counted_level): &(u8, u8)| level <= counted_level && *counted_level <= BYTE_LEVEL_MAX;
+        let is_valid = header.stale.is_in_order()
+            && header.byte_levels.iter().all(is_byte_level)
+            && header.sampled.iter().all(is_level);
         if is_valid { Ok(header) } else { Err(damaged("the key catalogue's header is corrupt: it has invalid values")) }
     }
 }

@@ -28,8 +28,8 @@
 //! After any error or panic of the engine, its files are erased and a new catalogue is built step by step.
 //!
 //! - `layer` wraps the calls to the sorted store, `writer` makes all changes, and `refresh` rereads stale ranges.
-//! - `names`, `documents` and `codec` define what the `engine` stores. `tally` keeps the counts in memory, and `recent`
-//!   counts the keys of the memtable.
+//! - `names`, `documents` and `codec` define what the `engine` stores. `tally` and `sizes` keep the counts in memory,
+//!   and `recent` counts the keys of the memtable.
 
 mod codec;
 mod documents;
@@ -43,6 +43,7 @@ mod report;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod samples;
 mod sampling;
+mod sizes;
 mod tally;
 #[cfg(test)]
 mod tests;

@@ -42,6 +42,11 @@ impl KeyName {
         keyspace_of(&self.routed).unwrap_or_default()
     }
 
+    /// The size of the key and its object, in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        self.routed.len() as u64 + u64::from(self.object_bytes)
+    }
+
     pub(super) fn may_be_purged(&self, horizon: u64) -> bool {
         (1..=horizon).contains(&self.purge_at)
     }

@@ -4,7 +4,9 @@
 //! catalogue. This adds no cost to puts.
 
 use super::names::{KeyName, NameTable, keyspace_of};
-use super::sampling::{LEVEL_MAX, Samples, rank_of};
+use super::refresh::bytes_of;
+use super::sampling::{KeyspaceSample, LEVEL_MAX, Samples, rank_of};
+use super::sizes::{BYTE_LEVEL_MAX, Levels, byte_level_for};
 use super::tally::Tally;
 use crate::limits::{RECENT_KEYS_MAX, RECENT_KEYS_STEP, RECENT_KEYSPACE_KEYS_MAX};
 use crate::memtable::{Entry, Memtable};
@@ -27,14 +29,24 @@ pub struct RecentKeys {
 
 #[derive(Debug, Default)]
 struct RecentSample {
-    level: u8,
+    levels: Levels,
+    /// The size of all visited keys and their objects, in bytes.
+    bytes: i64,
     /// The sampled key names, each with a flag that is false if the key was removed.
     names: Vec<(KeyName, bool)>,
 }
 
-/// The estimated change in each keyspace's key counts due to the writes in the memtable. The `u8` is the sampling level
-/// L of the estimate, which is based on one key in 2^L.
-pub(super) type RecentChanges = BTreeMap<Vec<u8>, (Tally, u8)>;
+/// The estimated change of each keyspace due to the writes in the memtable.
+pub(super) type RecentChanges = BTreeMap<Vec<u8>, RecentChange>;
+
+#[derive(Debug, Default)]
+pub(super) struct RecentChange {
+    /// The change of the key counts in a sample of one key in 2^`level`.
+    pub(super) tally: Tally,
+    pub(super) level: u8,
+    /// The change of the size of the whole keyspace.
+    pub(super) bytes: i64,
+}
 
 impl KeyName {
     /// Builds the catalogue's record (key name and object metadata) for a memtable entry. Returns `None` if the entry
@@ -74,7 +86,8 @@ impl RecentKeys {
             Some(sample) => sample,
             None => self.keyspaces.entry(keyspace.to_vec()).or_default(),
         };
-        if rank_of(entry.token) < sample.level {
+        sample.bytes += bytes_of(entry).cast_signed();
+        if !sample.levels.keep(entry.token, bytes_of(entry)) {
             return;
         }
         let removed =
@@ -94,24 +107,37 @@ impl RecentKeys {
     pub(super) fn changes(self, table: &NameTable, samples: &Samples) -> io::Result<RecentChanges> {
         let mut changes = RecentChanges::new();
         for (keyspace, recent) in self.keyspaces {
-            let level = samples.keyspaces.get(&keyspace).map_or(0, |sample| sample.counted_level).max(recent.level);
-            let mut change = Tally::default();
-            for (name, exists) in recent.names.iter().filter(|(name, _)| level <= rank_of(name.token)) {
-                table.get(name.token, &name.routed)?.inspect(|stored| change.count(stored, -1));
-                change.count(name, (*exists).into());
+            let counted = samples.keyspaces.get(&keyspace).map(KeyspaceSample::counted_levels).unwrap_or_default();
+            let mut change = RecentChange { level: counted.keys.max(recent.levels.keys), ..RecentChange::default() };
+            for (name, exists) in &recent.names {
+                let (rank, rank_min) = (rank_of(name.token), recent.levels.rank_for(name.bytes()));
+                let stored =
+                    if samples.has(&keyspace, name.token) { table.get(name.token, &name.routed)? } else { None };
+                for (version, times) in stored.iter().map(|stored| (stored, -1)).chain(exists.then_some((name, 1))) {
+                    if change.level <= rank {
+                        change.tally.count(version, times);
+                    }
+                    // Apply the catalogue's rule to the new version too, so that an overwrite of equal size adds nothing.
+                    let needed = rank_min.max(counted.rank_for(version.bytes()));
+                    if needed <= rank {
+                        let bytes = version.bytes().cast_signed().saturating_mul(times << needed);
+                        change.bytes = change.bytes.saturating_add(bytes);
+                    }
+                }
             }
-            changes.insert(keyspace, (change, level));
+            changes.insert(keyspace, change);
         }
         Ok(changes)
     }
 }
 
 impl RecentSample {
-    /// Drops about half of the sampled key names, by raising the sampling level by one. Returns the number dropped.
+    /// Drops about half of the sampled key names, by raising the sampling levels. Returns the number dropped.
     fn halve(&mut self) -> usize {
         let before = self.names.len();
-        self.level = (self.level + 1).min(LEVEL_MAX);
-        self.names.retain(|(name, _)| self.level <= rank_of(name.token));
+        let by_size = byte_level_for(self.bytes, (before / 4) as u32).max(self.levels.bytes + 1);
+        self.levels = Levels { keys: (self.levels.keys + 1).min(LEVEL_MAX), bytes: by_size.min(BYTE_LEVEL_MAX) };
+        self.names.retain(|(name, _)| self.levels.keep(name.token, name.bytes()));
         before - self.names.len()
     }
 }

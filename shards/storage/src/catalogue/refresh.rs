@@ -4,9 +4,10 @@
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable, keyspace_of};
 use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
-use super::sampling::{KeyspaceSample, Samples, rank_of};
+use super::sampling::{ComingKeys, KeyspaceSample, Samples};
+use super::sizes::BYTE_LEVEL_MAX;
 use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
-use crate::memtable::FrozenMemtable;
+use crate::memtable::{Entry, FrozenMemtable};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
 use std::collections::BTreeMap;
@@ -67,10 +68,20 @@ impl OpenCatalogue {
     /// Loads an existing catalogue, reading and counting all its key names. The returned flag is false if their count
     /// or checksum does not match the header.
     pub(super) fn load(table: NameTable, limits: CatalogueLimits) -> io::Result<(OpenCatalogue, bool)> {
-        let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, .. } = table.header()?;
+        let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, byte_levels, .. } =
+            table.header()?;
         let mut open = OpenCatalogue { seal, stale, entering_from, ..OpenCatalogue::new(table.clone(), limits, upto) };
-        for (keyspace, level, counted_level) in sampled {
-            let sample = KeyspaceSample { level, counted_level, untidy_from: Some(0), ..KeyspaceSample::default() };
+        for (index, (keyspace, level, counted_level)) in sampled.into_iter().enumerate() {
+            let (byte_level, counted_byte_level) =
+                byte_levels.get(index).copied().unwrap_or((BYTE_LEVEL_MAX, BYTE_LEVEL_MAX));
+            let sample = KeyspaceSample {
+                level,
+                counted_level,
+                byte_level,
+                counted_byte_level,
+                untidy_from: Some(0),
+                ..KeyspaceSample::default()
+            };
             open.samples.keyspaces.insert(keyspace, sample);
         }
         for name in table.all() {
@@ -85,10 +96,21 @@ impl OpenCatalogue {
     pub(super) fn put_header(&self) -> io::Result<()> {
         let OpenCatalogue { seal, upto, names, checksum, entering_from, .. } = *self;
         let sampled = self.samples.keyspaces.iter().filter(|(_, sample)| 0 < sample.counted_level);
+        let byte_levels = sampled.clone().map(|(_, sample)| (sample.byte_level, sample.counted_byte_level)).collect();
         let sampled =
             sampled.map(|(keyspace, sample)| (keyspace.clone(), sample.level, sample.counted_level)).collect();
         let (version, stale) = (VERSION, self.stale.clone());
-        self.table.put_header(&CatalogueHeader { version, seal, upto, names, checksum, stale, entering_from, sampled })
+        self.table.put_header(&CatalogueHeader {
+            version,
+            seal,
+            upto,
+            names,
+            checksum,
+            stale,
+            entering_from,
+            sampled,
+            byte_levels,
+        })
     }
 
     pub(super) fn make_stale(&mut self, range: (u128, u128)) {
@@ -106,15 +128,15 @@ impl OpenCatalogue {
     /// keyspace is indexed, keys outside the sample are skipped.
     pub(super) fn enter(&mut self, table: &FrozenMemtable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
-        self.samples
-            .thin(&keys_by_keyspace(entries().filter(|(_, entry)| entry.object.is_some()).map(|(name, _)| name)));
+        self.samples.thin(&keys_by_keyspace(entries()));
         let mut entered = 0;
         for (keyspace, entry) in entries() {
-            if rank_of(entry.token) < self.samples.level(keyspace) {
+            let is_kept = entry.object.is_some() && self.samples.keep(keyspace, entry.token, bytes_of(entry));
+            if !is_kept && !self.samples.has(keyspace, entry.token) {
                 continue;
             }
             let stored = self.table.get(entry.token, &entry.routed)?;
-            self.replace(stored.as_ref(), KeyName::of(entry).as_ref())?;
+            self.replace(stored.as_ref(), KeyName::of(entry).filter(|_| is_kept).as_ref())?;
             entered += 1;
             if entered % self.limits.step_names == 0 {
                 self.keep_within_space(horizon)?;
@@ -236,7 +258,8 @@ impl OpenCatalogue {
             let Ok(page) = page else { return StoredNames { names, last, is_whole: false } };
             scanned += entries_max;
             let is_sampled = |entry: &&ScanEntry| {
-                keyspace_of(&entry.routed).is_some_and(|keyspace| self.samples.level(keyspace) <= rank_of(entry.token))
+                let bytes = entry.routed.len() as u64 + u64::from(entry.object_bytes);
+                keyspace_of(&entry.routed).is_some_and(|keyspace| self.samples.keep(keyspace, entry.token, bytes))
             };
             let found = page.entries.iter().filter(|entry| entry.digest.is_some()).filter(is_sampled).map(|entry| {
                 let ScanEntry { token, purge_at, object_bytes, .. } = *entry;
@@ -262,8 +285,9 @@ impl OpenCatalogue {
         let Some((keyspace, first, sample)) = untidy else { return Ok(()) };
         let page = self.table.read([&keyspace[..]], first, u128::MAX, limits)?;
         sample.untidy_from = page.last.checked_add(1);
-        let level = sample.level;
-        let mut needless = page.names.iter().filter(|name| rank_of(name.token) < level || name.may_be_purged(horizon));
+        let levels = sample.levels();
+        let mut needless =
+            page.names.iter().filter(|name| !levels.keep(name.token, name.bytes()) || name.may_be_purged(horizon));
         needless.try_for_each(|name| self.replace(Some(name), None))
     }
 
@@ -272,8 +296,16 @@ impl OpenCatalogue {
     }
 }
 
-fn keys_by_keyspace<'a>(keyspaces: impl Iterator<Item = &'a [u8]>) -> BTreeMap<&'a [u8], i64> {
-    let mut keys = BTreeMap::new();
-    keyspaces.for_each(|keyspace| *keys.entry(keyspace).or_default() += 1);
-    keys
+/// The size of a memtable entry's key and object, in bytes.
+pub(super) fn bytes_of(entry: &Entry) -> u64 {
+    (entry.routed.len() + entry.object.as_ref().map_or(0, |object| object.len())) as u64
+}
+
+fn keys_by_keyspace<'a>(entries: impl Iterator<Item = (&'a [u8], &'a Entry)>) -> BTreeMap<&'a [u8], ComingKeys> {
+    let mut coming = BTreeMap::<_, ComingKeys>::new();
+    for (keyspace, entry) in entries.filter(|(_, entry)| entry.object.is_some()) {
+        let coming = coming.entry(keyspace).or_default();
+        (coming.keys, coming.bytes) = (coming.keys + 1, coming.bytes + bytes_of(entry).cast_signed());
+    }
+    coming
 }

@@ -50,19 +50,21 @@ impl KeyspaceCount {
 /// Computes the key counts of each keyspace at time `now`. It adds the memtable's estimated changes (`recent`) to the
 /// counts of the stored keys (`samples`).
 pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64) -> BTreeMap<Vec<u8>, KeyspaceCount> {
-    let stored =
-        samples.keyspaces.iter_mut().map(|(keyspace, sample)| (keyspace, &mut sample.tally, sample.counted_level));
-    let recent = recent.iter_mut().map(|(keyspace, (change, level))| (keyspace, change, *level));
-    let mut sums = BTreeMap::<Vec<u8>, (NameSums, bool)>::new();
-    for (keyspace, tally, level) in stored.chain(recent) {
+    let stored = samples.keyspaces.iter_mut().map(|(keyspace, sample)| {
+        let bytes = sample.bytes();
+        (keyspace, &mut sample.tally, sample.counted_level, bytes)
+    });
+    let recent = recent.iter_mut().map(|(keyspace, change)| (keyspace, &mut change.tally, change.level, change.bytes));
+    let mut sums = BTreeMap::<Vec<u8>, (NameSums, i64, bool)>::new();
+    for (keyspace, tally, level, more_bytes) in stored.chain(recent) {
         tally.expire(now);
-        let (sum, is_estimate) = sums.entry(keyspace.clone()).or_default();
-        (*sum, *is_estimate) = (sum.plus(tally.estimate(level), 1), *is_estimate || 0 < level);
+        let (sum, bytes, is_estimate) = sums.entry(keyspace.clone()).or_default();
+        (*sum, *bytes) = (sum.plus(tally.estimate(level), 1), bytes.saturating_add(more_bytes));
+        *is_estimate |= 0 < level;
     }
-    let count = |(sums, is_estimate): (NameSums, bool)| {
+    let count = |(sums, bytes, is_estimate): (NameSums, i64, bool)| {
         // Clamp at zero, because the memtable's changes are estimates and can make a sum negative.
-        let [lasting, expiring, bytes] =
-            [sums.lasting, sums.expiring, sums.bytes].map(|sum| sum.max(0).cast_unsigned());
+        let [lasting, expiring, bytes] = [sums.lasting, sums.expiring, bytes].map(|sum| sum.max(0).cast_unsigned());
         KeyspaceCount { keys: lasting + expiring, expiring, bytes, is_estimate }
     };
     sums.into_iter().map(|(keyspace, sums)| (keyspace, count(sums))).collect()

@@ -18,8 +18,17 @@ pub(crate) fn header() -> Vec<u8> {
     let mut stale = TokenRanges::default();
     [(3, 9), (1 << 100, u128::MAX)].into_iter().for_each(|range| stale.add(range));
     let (version, entering_from, sampled) = (VERSION, Some(1 << 90), vec![(b"carts".to_vec(), 2, 4)]);
-    let header =
-        CatalogueHeader { version, seal: 2, upto: Lsn(10), names: 3, checksum: 9, stale, entering_from, sampled };
+    let header = CatalogueHeader {
+        version,
+        seal: 2,
+        upto: Lsn(10),
+        names: 3,
+        checksum: 9,
+        stale,
+        entering_from,
+        sampled,
+        byte_levels: vec![(9, 12)],
+    };
     protect(&header.encode())
 }
 

@@ -7,15 +7,21 @@
 //! While there is space, the catalogue keeps all keys of a keyspace that is tiny, or small relative to the others. A
 //! keyspace that makes up much of the store gains little from a full index, which would add work to each of its puts.
 //! For such a keyspace the catalogue keeps a sample of bounded size S, so loading n keys inserts only O(S log n) names.
-//! Raising a level costs nothing, but lowering it requires a scan of the store to find the additional keys.
+//! Raising a level costs nothing, but lowering it requires a scan of the store to find the additional keys. Large keys
+//! are kept more often than the level says (`sizes`).
 
 use super::names::KeyName;
+use super::sizes::{BYTE_LEVEL_MAX, Levels, SizeTally, byte_level_for};
 use super::tally::{NameSums, Tally};
 use crate::limits::{CATALOGUE_SMALL_BESIDE, CATALOGUE_THIN_SAMPLE_PART, CatalogueLimits};
 use std::collections::BTreeMap;
 
 /// The highest sampling level, which keeps one key in 2^40. No store has that many keys.
 pub(super) const LEVEL_MAX: u8 = 40;
+
+/// The sample by size is enlarged when its level exceeds the wanted one by more than this. It then has at most a
+/// sixteenth of its largest size.
+const BYTE_LEVELS_APART_MAX: u8 = 2;
 
 pub(super) fn rank_of(token: u128) -> u8 {
     token.trailing_zeros().min(LEVEL_MAX.into()) as u8
@@ -28,7 +34,11 @@ pub(super) struct KeyspaceSample {
     /// The lowest sampling level whose keys are all indexed already; level L samples one key in 2^L. After the target
     /// `level` is lowered, this field lags behind until a scan of the store has added the extra keys.
     pub(super) counted_level: u8,
+    /// The level of the sample by size, and the lowest such level whose keys are all indexed already.
+    pub(super) byte_level: u8,
+    pub(super) counted_byte_level: u8,
     pub(super) tally: Tally,
+    pub(super) sizes: SizeTally,
     /// The token at which the background cleanup of this keyspace continues; `None` if no cleanup is pending. The
     /// cleanup deletes the names of keys that were purged or have left the sample.
     pub(super) untidy_from: Option<u128>,
@@ -39,9 +49,40 @@ impl KeyspaceSample {
         self.tally.estimate(self.counted_level)
     }
 
-    fn kept(&self) -> NameSums {
-        self.tally.sample(self.level)
+    pub(super) fn levels(&self) -> Levels {
+        Levels { keys: self.level, bytes: self.byte_level }
     }
+
+    pub(super) fn counted_levels(&self) -> Levels {
+        Levels { keys: self.counted_level, bytes: self.counted_byte_level }
+    }
+
+    /// Estimates the size of the keyspace, in bytes.
+    pub(super) fn bytes(&self) -> i64 {
+        self.sizes.estimate(self.counted_levels())
+    }
+
+    fn kept(&self) -> NameSums {
+        NameSums { space: self.sizes.space(self.levels()), ..self.tally.sample(self.level) }
+    }
+
+    /// Raises the byte level to `level`. A keyspace that has all its names in the catalogue can also lower it.
+    fn set_byte_level(&mut self, level: u8) {
+        if self.counted_level == 0 {
+            (self.byte_level, self.counted_byte_level) = (level, level);
+        } else if self.byte_level < level {
+            self.byte_level = level.min(BYTE_LEVEL_MAX);
+            self.counted_byte_level = self.counted_byte_level.max(self.byte_level);
+            self.untidy_from = Some(0);
+        }
+    }
+}
+
+/// The keys of one keyspace that a checkpoint is about to write.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ComingKeys {
+    pub(super) keys: i64,
+    pub(super) bytes: i64,
 }
 
 #[derive(Debug)]
@@ -56,33 +97,42 @@ impl Samples {
         Samples { keyspaces: BTreeMap::new(), limits }
     }
 
-    pub(super) fn level(&self, keyspace: &[u8]) -> u8 {
-        self.keyspaces.get(keyspace).map_or(0, |sample| sample.level)
+    /// True if a key of this size belongs to the sample of its keyspace.
+    pub(super) fn keep(&self, keyspace: &[u8], token: u128, bytes: u64) -> bool {
+        self.keyspaces.get(keyspace).is_none_or(|sample| sample.levels().keep(token, bytes))
+    }
+
+    /// True if the catalogue has a name with this token in `keyspace`.
+    pub(super) fn has(&self, keyspace: &[u8], token: u128) -> bool {
+        self.keyspaces.get(keyspace).is_some_and(|sample| sample.sizes.has(token))
     }
 
     pub(super) fn count(&mut self, name: &KeyName, times: i64) {
-        match self.keyspaces.get_mut(name.keyspace()) {
-            Some(sample) => sample.tally.count(name, times),
-            None => self.keyspaces.entry(name.keyspace().to_vec()).or_default().tally.count(name, times),
-        }
+        let sample = match self.keyspaces.get_mut(name.keyspace()) {
+            Some(sample) => sample,
+            None => self.keyspaces.entry(name.keyspace().to_vec()).or_default(),
+        };
+        sample.tally.count(name, times);
+        sample.sizes.count(name, times);
     }
 
     /// Shrinks the sample of each keyspace that takes too much space in the catalogue (the index of key names).
-    /// `coming` holds the number of keys about to be written to each keyspace. That number serves as a lower bound on
-    /// the keyspace's size.
-    pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
+    /// `coming` holds the keys about to be written to each keyspace. They are a lower bound on the keyspace's size.
+    pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], ComingKeys>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
                 self.keyspaces.insert(keyspace.to_vec(), KeyspaceSample::default());
             }
         }
         let keys_of = |keyspace: &[u8], sample: &KeyspaceSample| {
-            sample.tally.estimate(sample.level).names.max(coming.get(keyspace).copied().unwrap_or(0))
+            sample.tally.estimate(sample.level).names.max(coming.get(keyspace).map_or(0, |coming| coming.keys))
         };
         let all =
             self.keyspaces.iter().map(|(keyspace, sample)| keys_of(keyspace, sample).max(sample.estimate().names));
         let (all, limits) = (all.fold(0, i64::saturating_add), self.limits);
         for (keyspace, sample) in &mut self.keyspaces {
+            let bytes = sample.bytes().max(coming.get(&keyspace[..]).map_or(0, |coming| coming.bytes));
+            sample.set_byte_level(limits.byte_level_for(bytes));
             let keys = keys_of(keyspace, sample);
             let names_max = if sample.level == 0 { limits.complete_max(keys, all) } else { limits.sample_max.into() };
             if names_max < keys >> sample.level {
@@ -95,6 +145,7 @@ impl Samples {
             let Some(largest) = thinnable.max_by_key(|sample| sample.kept().space) else { break };
             space -= largest.kept().space;
             limits.raise(largest, largest.tally.estimate(largest.level).names);
+            largest.set_byte_level(largest.byte_level + 1);
             space += largest.kept().space;
         }
     }
@@ -118,6 +169,12 @@ impl Samples {
                 (sample.level, is_widened) = (level, true);
                 free -= space >> level;
             }
+            let byte_level = limits.byte_level_for(sample.bytes().saturating_mul(2));
+            let by_size = space / names.max(1) * i64::from(limits.sample_max / 2);
+            if byte_level + BYTE_LEVELS_APART_MAX < sample.byte_level && by_size <= free / 2 {
+                (sample.byte_level, is_widened) = (byte_level, true);
+                free -= by_size;
+            }
         }
         is_widened
     }
@@ -125,7 +182,9 @@ impl Samples {
     /// Marks all samples as complete. Call it after [`Samples::widen`], once a scan of the store has inserted the
     /// additional keys.
     pub(super) fn widened(&mut self) {
-        self.keyspaces.values_mut().for_each(|sample| sample.counted_level = sample.level);
+        for sample in self.keyspaces.values_mut() {
+            (sample.counted_level, sample.counted_byte_level) = (sample.level, sample.byte_level);
+        }
     }
 
     /// True if the catalogue (the index of key names) is well over its space limit, and some of its entries are waiting
@@ -155,6 +214,12 @@ impl CatalogueLimits {
     /// gives at most `sample_max` keys.
     fn level_for(&self, keys: i64) -> u8 {
         (0..LEVEL_MAX).find(|level| keys >> level <= self.sample_max.into()).unwrap_or(LEVEL_MAX)
+    }
+
+    /// Returns the byte level for a keyspace of `bytes` bytes. If its values have equal sizes, the uniform sample
+    /// already has all keys that this level keeps.
+    fn byte_level_for(&self, bytes: i64) -> u8 {
+        byte_level_for(bytes, self.sample_max / 2)
     }
 
     fn raise(&self, sample: &mut KeyspaceSample, keys: i64) {

@@ -1,4 +1,4 @@
-//! Key and byte totals of one keyspace. They are kept per rank (the number of trailing zeros of a key's token), so that
+//! Key totals of one keyspace. They are kept per rank (the number of trailing zeros of a key's token), so that
 //! the totals for any sampling level are available without a scan.
 
 use super::names::KeyName;
@@ -12,8 +12,6 @@ pub(super) struct NameSums {
     pub(super) names: i64,
     /// The space that the key names take in the catalogue, in bytes.
     pub(super) space: i64,
-    /// The total size of the keys and their objects, in bytes.
-    pub(super) bytes: i64,
     /// Keys with a value that does not expire.
     pub(super) lasting: i64,
     /// Keys whose values have a TTL and have not expired yet.
@@ -27,14 +25,13 @@ impl NameSums {
         NameSums {
             names: sum(|sums| sums.names),
             space: sum(|sums| sums.space),
-            bytes: sum(|sums| sums.bytes),
             lasting: sum(|sums| sums.lasting),
             expiring: sum(|sums| sums.expiring),
         }
     }
 }
 
-/// The key and byte totals of one keyspace, grouped by rank (the number of trailing zeros of a key's token). Totals can
+/// The key totals of one keyspace, grouped by rank (the number of trailing zeros of a key's token). Totals can
 /// be negative, because a tally can also describe a difference.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
@@ -53,7 +50,6 @@ impl Tally {
         let sums = NameSums {
             names: 1,
             space: CATALOGUE_NAME_BYTES as i64 + length,
-            bytes: length + i64::from(name.object_bytes),
             lasting: (name.purge_at == 0).into(),
             expiring: is_expiring.into(),
         };

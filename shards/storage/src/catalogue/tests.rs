@@ -158,6 +158,41 @@ fn a_small_keyspace_is_listed_and_counted_without_reading_a_large_one() {
     assert!(report.names <= 30 + 256 && home.changes() < 2000, "{} names, {} changes", report.names, home.changes());
 }
 
+fn assert_near(report: &CatalogueReport, keyspace: &str, bytes: u64) {
+    let count = count(report, keyspace);
+    assert!(count.is_estimate && count.bytes.abs_diff(bytes) < bytes / 5, "{keyspace}: {count:?}, not {bytes} bytes");
+}
+
+#[test]
+fn a_few_large_values_count_in_the_size_until_they_are_overwritten() {
+    let (runs, home, large) = (Watched::default(), MemoryHome::default(), vec![b'v'; 100_000]);
+    let mut store = open(&runs, home.clone());
+    write(&mut store, "a", 0..6000, "value");
+    write(&mut store, "a", 6000..6008, &large);
+    assert_near(&settle(&store), "a", 6008 * 21 + 800_000);
+    drop(store);
+    let mut store = open(&runs, home);
+    assert_near(&settle(&store), "a", 6008 * 21 + 800_000);
+    assert_near(&settle(&open(&runs, MemoryHome::default())), "a", 6008 * 21 + 800_000);
+    write(&mut store, "a", 6000..6004, "value");
+    write(&mut store, "a", 6004..6006, "");
+    assert_near(&settle(&store), "a", 6006 * 21 + 200_000);
+}
+
+#[test]
+fn a_few_large_values_of_the_memtable_count_in_the_size() {
+    let store = open(&Watched::default(), MemoryHome::default());
+    let mut memory = ShardStore::new(StoreLimits::default(), 4, Lsn(0), 0, false);
+    for number in 0..20_000 {
+        let routed = &routed("a", number);
+        let object = Bytes::from(vec![b'v'; if number % 2500 == 0 { 500_005 } else { 5 }]);
+        memory.append(Lsn(u64::from(number) + 1), LogRecord::Object { token: xxh3_128(routed), routed, object });
+    }
+    let mut recent = RecentKeys::default();
+    while !memory.sample_recent(&mut recent) {}
+    assert_near(&store.step(0, Some(recent)), "a", 20_000 * 21 + 4_000_000);
+}
+
 #[test]
 fn a_keyspace_is_entered_again_when_it_has_become_small() {
     let runs = Watched::default();
