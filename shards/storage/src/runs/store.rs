@@ -60,7 +60,8 @@ impl RunStore {
         let disk = StdDisk::open(path, &config.keyring).map_err(failed)?;
         remove_old_index(path).map_err(failed)?;
         let home = StdDisk::open(path.join(".."), &config.keyring).map_err(failed)?;
-        let state = StoreState::open(disk, home, RunLimits::default(), config.filter_bytes, Some(SharedDevice::of(path)));
+        let state =
+            StoreState::open(disk, home, RunLimits::default(), config.filter_bytes, Some(SharedDevice::of(path)));
         let state = Arc::new(state.map_err(failed)?);
         state.signal.wake();
         let shared = state.clone();
