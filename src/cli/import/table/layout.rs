@@ -105,12 +105,12 @@ impl Sample<'_> {
     }
 
     fn with_header(&self, delimiters: &[u8]) -> Result<Reading, String> {
-        // The first reading of each rank: several columns that fit, one column that fits, and any.
-        let mut ranks: [Vec<Reading>; 3] = Default::default();
+        // The first reading of each rank: several columns that fit, one column that fits, then those that do not.
+        let mut ranks: [Vec<Reading>; 4] = Default::default();
         for start in &self.lines {
             for delimiter in delimiters.iter().filter(|delimiter| self.may_be_header(**delimiter, *start)) {
                 let reading = self.reading(*delimiter, *start);
-                let rank = &mut ranks[if reading.is_plausible() { usize::from(reading.width < 2) } else { 2 }];
+                let rank = &mut ranks[2 * usize::from(!reading.is_plausible()) + usize::from(reading.width < 2)];
                 if reading.columns.is_some() && rank.first().is_none_or(|first| first.start == *start) {
                     rank.push(reading);
                 }
