@@ -51,6 +51,7 @@ mod restore;
 mod scripts;
 mod self_signed;
 mod settings;
+mod single_faults;
 mod support;
 mod transfer;
 mod transfer_redis;

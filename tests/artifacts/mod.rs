@@ -13,7 +13,7 @@ use crate::support::skip;
 const CHECKOUT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The artifact whose name ends with `ending`. Reports a skipped test if there is none.
-fn artifact(ending: &str) -> Option<PathBuf> {
+pub fn artifact(ending: &str) -> Option<PathBuf> {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("artifacts");
     let mut files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let found = files.find(|file| file.to_string_lossy().ends_with(ending));

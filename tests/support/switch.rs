@@ -60,6 +60,13 @@ impl Switch {
         self.part(&[]);
     }
 
+    /// Begins or ends dropping the packets that `from` sends to `to`, by giving it a wrong hardware address for `to`.
+    pub fn drop_packets(&self, from: usize, to: usize, is_on: bool) {
+        let (verb, rest) = if is_on { ("replace", "lladdr 02:00:00:00:00:01 nud permanent") } else { ("delete", "") };
+        let changed = ip(&format!("-n {}-{from} neighbour {verb} {} dev port {rest}", self.name, Switch::address(to)));
+        changed.expect("the table of neighbours can be changed");
+    }
+
     /// Runs `work` in this namespace. Threads and processes that it starts stay in the namespace.
     pub fn at<T: Send>(&self, place: usize, work: impl FnOnce() -> T + Send) -> T {
         let network = File::open(format!("/run/netns/{}-{place}", self.name)).expect("the place is there");
