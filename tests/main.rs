@@ -34,6 +34,7 @@ mod logs;
 mod manual;
 mod memory;
 mod metrics;
+mod native_clients;
 mod openapi;
 mod operator;
 mod packaging;

@@ -1,0 +1,205 @@
+//! Runs the conformance suite with each of the four clients, and the tests and READMEs of those for Go and Java.
+
+#[path = "../client/conformance/adapters/rust.rs"]
+mod rust_adapter;
+
+use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::support::python::python_with;
+use crate::support::{REGISTERS, TestCluster, skip};
+
+const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/client");
+const GO_MODULE: &str = "rondo.example/rondo.git/client/go";
+/// The output of the program in each README.
+const README_OUTPUT: &str = "ada\ninvoice is 1\n";
+/// Set in the child process that is the adapter of the Rust client.
+const IS_ADAPTER: &str = "RONDO_CONFORMANCE_ADAPTER";
+/// These options shorten the start of a JVM.
+const QUICK_JVM: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+
+/// Returns the standard output.
+#[track_caller]
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let (printed, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{command:?}:\n{printed}\n{errors}");
+    printed.into_owned()
+}
+
+/// Reports a skipped test unless all commands succeed.
+fn has_tools(commands: &[&str]) -> bool {
+    let works = |command: &&&str| Command::new("sh").args(["-c", command]).output().is_ok_and(|it| it.status.success());
+    let missing = commands.iter().find(|command| !works(command));
+    missing.inspect(|command| skip(&format!("a client's tests: `{command}` fails"))).is_none()
+}
+
+/// The file of `cargo xtask dist` whose name ends with `ending`.
+fn artifact(ending: &str) -> Option<PathBuf> {
+    let files = fs::read_dir(Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("artifacts")).into_iter().flatten();
+    let found = files.flatten().map(|entry| entry.path()).find(|file| file.to_string_lossy().ends_with(ending));
+    if found.is_none() {
+        skip(&format!("*{ending}: `cargo xtask dist` has not made it"));
+    }
+    found
+}
+
+/// Runs the conformance suite with the adapter that `adapter` starts.
+fn conform(adapter: &mut Command) {
+    let Some(mut runner) = python_with("tomllib") else { return }; // Python 3.11
+    runner.arg("-B").arg(format!("{CLIENTS}/conformance/runner")).args(["--rondo", env!("CARGO_BIN_EXE_rondo"), "--"]);
+    runner.envs(adapter.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    succeed(runner.arg(adapter.get_program()).args(adapter.get_args()));
+}
+
+/// Writes the first program of a client's README to `file`, with the address of `cluster`.
+fn write_readme_program(language: &str, cluster: &TestCluster, file: &Path) {
+    let readme = fs::read_to_string(format!("{CLIENTS}/{language}/README.md")).expect("it is there");
+    let (_, rest) = readme.split_once(&format!("```{language}\n")).expect("it has a program");
+    let (program, _) = rest.split_once("```").expect("the program ends");
+    assert!(program.contains("127.0.0.1:7600"));
+    fs::write(file, program.replace("127.0.0.1:7600", &cluster.addresses()[0])).expect("written");
+}
+
+fn go(directory: impl AsRef<Path>, arguments: &[&str]) -> Command {
+    let mut go = Command::new("go");
+    go.args(arguments).current_dir(directory).envs([("GOPROXY", "off"), ("GOTOOLCHAIN", "local")]);
+    go.env("GOFLAGS", "-buildvcs=false -modcacherw");
+    go
+}
+
+fn java(class_path: impl AsRef<OsStr>) -> Command {
+    let mut java = Command::new("java");
+    java.args(QUICK_JVM).arg("-ea").arg("-cp").arg(class_path);
+    java
+}
+
+fn java_files(directory: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(format!("{CLIENTS}/{directory}")).expect("it is there");
+    entries.flatten().map(|entry| entry.path()).collect()
+}
+
+#[test]
+#[ignore = "second tier: needs Python"]
+fn the_rust_client_conforms() {
+    if std::env::var_os(IS_ADAPTER).is_some() {
+        // The harness has left its own line open.
+        println!();
+        return rust_adapter::main();
+    }
+    let mut adapter = Command::new(std::env::current_exe().expect("the test program"));
+    adapter.args(["--exact", "native_clients::the_rust_client_conforms", "--ignored", "--nocapture"]);
+    conform(adapter.env(IS_ADAPTER, "1"));
+}
+
+#[test]
+#[ignore = "second tier: needs the artifacts"]
+fn the_python_client_conforms() {
+    let (Some(wheel), Some(mut pip), Some(mut python)) = (artifact(".whl"), python_with("pip"), python_with("sys"))
+    else {
+        return;
+    };
+    let site = TempDir::new().expect("a directory");
+    succeed(pip.args(["-m", "pip", "install", "--no-index", "--target"]).arg(site.path()).arg(wheel));
+    conform(python.arg(format!("{CLIENTS}/conformance/adapters/python_adapter.py")).env("PYTHONPATH", site.path()));
+}
+
+#[test]
+#[ignore = "second tier: needs Go"]
+fn the_go_client_conforms_without_data_races() {
+    if !has_tools(&["go version", "gcc --version"]) {
+        return;
+    }
+    let directory = TempDir::new().expect("a directory");
+    let mut build = go(format!("{CLIENTS}/conformance/adapters/go"), &["build", "-race", "-o"]);
+    succeed(build.arg(directory.path().join("adapter")).envs([("CGO_ENABLED", "1"), ("CC", "gcc")]));
+    conform(&mut Command::new(directory.path().join("adapter")));
+}
+
+#[test]
+#[ignore = "second tier: needs Go"]
+fn the_go_client_passes_its_linters_tests_and_examples() {
+    if !has_tools(&["go version"]) {
+        return;
+    }
+    for module in ["go", "conformance/adapters/go"].map(|module| format!("{CLIENTS}/{module}")) {
+        assert_eq!(succeed(Command::new("gofmt").arg("-l").arg(&module)), "", "these files need gofmt");
+        succeed(&mut go(module, &["vet", "./..."]));
+    }
+    let cluster = TestCluster::start_with(1, 2, REGISTERS);
+    succeed(go(format!("{CLIENTS}/go"), &["test", "-count=1", "./..."]).env("RONDO_ADDR", &cluster.addresses()[0]));
+}
+
+#[test]
+#[ignore = "second tier: needs Go and git"]
+fn the_go_readme_works_with_the_module_from_a_git_repository() {
+    if !has_tools(&["go version", "git --version"]) {
+        return;
+    }
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let [repository, program, modules] = ["git", "program", "modules"].map(|name| cluster.directory.path().join(name));
+    [&repository.join("client"), &program].map(fs::create_dir_all).into_iter().for_each(|made| made.expect("made"));
+    succeed(Command::new("cp").arg("-r").arg(format!("{CLIENTS}/go")).arg(repository.join("client")));
+    let commit = "git init -q && git add . && git -c user.name=test -c user.email=test@rondo.example commit -qm all";
+    let settings = cluster.directory.path().join("gitconfig");
+    let only_files = "[protocol]\nallow = never\n[protocol \"file\"]\nallow = always\n";
+    let rewrite = format!("[url \"file://{}\"]\ninsteadOf = https://rondo.example/rondo\n", repository.display());
+    fs::write(&settings, rewrite + only_files).expect("written");
+    succeed(Command::new("sh").args(["-c", commit]).current_dir(repository).env("GIT_CONFIG_GLOBAL", &settings));
+    write_readme_program("go", &cluster, &program.join("main.go"));
+    let run = |arguments: &[&str]| {
+        let mut go = go(&program, arguments);
+        succeed(go.env("GOPRIVATE", "rondo.example").env("GIT_CONFIG_GLOBAL", &settings).env("GOMODCACHE", &modules))
+    };
+    run(&["mod", "init", "shop"]);
+    run(&["mod", "edit", &format!("-require={GO_MODULE}@HEAD")]);
+    run(&["mod", "tidy"]);
+    assert_eq!(run(&["run", "."]), README_OUTPUT);
+}
+
+#[test]
+#[ignore = "second tier: needs the artifacts and a JDK"]
+fn the_jar_conforms_and_passes_its_tests_and_its_readme() {
+    let Some(jar) = artifact(".jar").filter(|_| has_tools(&["javac --release 17 --version"])) else { return };
+    let cluster = TestCluster::start_with(1, 2, REGISTERS);
+    let classes = TempDir::new().expect("a directory");
+    let readme = classes.path().join("Shop.java");
+    write_readme_program("java", &cluster, &readme);
+    let mut javac = Command::new("javac");
+    javac.args(QUICK_JVM.map(|option| format!("-J{option}"))).args(["-encoding", "UTF-8", "-Xlint:all", "-Werror"]);
+    javac.arg("-cp").arg(&jar).arg("-d").arg(classes.path()).arg(readme);
+    succeed(javac.args(java_files("java/src/test/java/rondo/client")).args(java_files("conformance/adapters/java")));
+
+    // The README's program sees only what the module exports.
+    let mut shop = java(classes.path());
+    shop.arg("--module-path").arg(&jar).args(["--add-modules", "rondo.client", "Shop"]);
+    assert_eq!(succeed(&mut shop), README_OUTPUT);
+    let class_path = std::env::join_paths([&jar, classes.path()]).expect("paths without colons");
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/protocol/tests/golden");
+    succeed(java(&class_path).args(["rondo.client.AllTests", golden, &cluster.addresses()[0]]));
+    drop(cluster);
+    conform(java(&class_path).arg("Adapter"));
+}
+
+#[test]
+#[ignore = "second tier: needs ruff and mypy"]
+fn the_conformance_suite_pleases_its_linters() {
+    let cache = format!("--cache-dir={}/mypy-conformance", env!("CARGO_TARGET_TMPDIR"));
+    for words in [&["ruff", "check", "--no-cache"][..], &["ruff", "format", "--check", "--no-cache"], &["mypy", &cache]]
+    {
+        let Some(mut python) = python_with(words[0]) else { return };
+        succeed(python.arg("-m").args(words).current_dir(format!("{CLIENTS}/conformance")));
+    }
+}
+
+#[test]
+fn the_go_and_java_clients_name_the_version_of_the_workspace() {
+    for file in ["go/dial.go", "java/pom.xml", "java/README.md", "java/src/main/java/rondo/client/Connection.java"] {
+        let text = fs::read_to_string(format!("{CLIENTS}/{file}")).expect("it is there");
+        assert!(text.contains(env!("CARGO_PKG_VERSION")), "{file}");
+    }
+}
