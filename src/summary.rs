@@ -150,8 +150,8 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
         ),
         Trouble::DataLost => (
             format!("{list} lost data that no other node has: the affected keys cannot be read or listed."),
-            "`rondo damage list --data DIR` there shows what is missing. Stop that node, run `rondo damage accept --data \
-             DIR` and start it again; then restore the keys from a backup."
+            "`rondo damage list --data DIR` there shows what is missing. Stop that node, run `rondo damage accept \
+             --data DIR` and start it again; then restore the keys from a backup."
                 .into(),
         ),
         Trouble::LossWaits => (

@@ -21,7 +21,8 @@ pub(crate) struct CaFileVerifier {
 /// True if the library has refused a certificate because it is a CA. It checks the dates before that, and the name
 /// afterwards. It has no variant for this error, so only the debug text tells.
 fn is_ca(error: &Error) -> bool {
-    matches!(error, Error::InvalidCertificate(CertificateError::Other(other)) if format!("{other:?}").contains("CaUsedAsEndEntity"))
+    let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
+    format!("{other:?}").contains("CaUsedAsEndEntity")
 }
 
 impl ServerCertVerifier for CaFileVerifier {

@@ -47,9 +47,7 @@ fn describe(
             ))
         }
         (Refusal::Unreadable, Some(Keyspace { replicas, .. })) if usize::from(*replicas).min(nodes) == 1 => {
-            Some(format!(
-                "the only copy of some keys of {asked} is lost or unreadable: `rondo status` names the node and the remedy"
-            ))
+            Some(format!("the only copy of some keys of {asked} is lost or unreadable: `rondo status` names the node"))
         }
         _ => None,
     }

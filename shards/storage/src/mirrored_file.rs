@@ -103,7 +103,7 @@ impl MirroredFile {
         value_for: impl Fn(&D::File) -> T,
     ) -> Result<(), StorageError> {
         // Continue from the stored sequence number. If the disk cannot return either copy, start again from 0. Any
-        // other error fails the write: after a crash between the two files, the older copy would have the higher number.
+        // other error fails the write: after a crash between the two files, the older copy would count.
         let before = match self.read::<D, IgnoredAny>(disk).await {
             Err(StorageError::Io { source, .. }) if is_unreadable(&source) => 0,
             choice => choice?.sequence,

@@ -117,7 +117,7 @@ impl RecentKeys {
                     if change.level <= rank {
                         change.tally.count(version, times);
                     }
-                    // Apply the catalogue's rule to the new version too, so that an overwrite of equal size adds nothing.
+                    // Apply the catalogue's rule to both versions, so that an overwrite of equal size adds nothing.
                     let needed = rank_min.max(counted.rank_for(version.bytes()));
                     if needed <= rank {
                         let bytes = version.bytes().cast_signed().saturating_mul(times << needed);

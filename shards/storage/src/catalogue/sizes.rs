@@ -31,7 +31,7 @@ impl Levels {
     }
 }
 
-/// Returns the lowest byte level at which at most about `names_max` keys of `bytes` bytes in all are kept for their size.
+/// Returns the lowest byte level that keeps at most about `names_max` keys of a keyspace of `bytes` bytes.
 pub(super) fn byte_level_for(bytes: i64, names_max: u32) -> u8 {
     (bytes.max(0).cast_unsigned() / u64::from(names_max.max(1))).next_power_of_two().ilog2() as u8
 }

@@ -137,7 +137,7 @@ impl<D: RunDisk> InventoryFile<D> {
         let label = Label::read(disk)?;
         let (found, is_usable) = match RunInventory::read(&home, label.as_ref()) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::warn!(%error, "cannot use the inventory of the data files; rebuilding it from those that exist");
+                tracing::warn!(%error, "cannot use the inventory of the data files; rebuilding it");
                 (None, false)
             }
             found => (found?.filter(|_| !is_planted(StorageBug::InventoryIgnored)), true),
