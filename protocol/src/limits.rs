@@ -131,6 +131,9 @@ pub const DISK_SLOW_FOR: Duration = Duration::from_secs(4);
 pub const HEDGE_DELAY_MIN: Duration = Duration::from_millis(1);
 /// Maximum hedge delay of a coordinator. A hedged get then still ends within the objective of 10 ms.
 pub const HEDGE_DELAY_MAX: Duration = Duration::from_millis(4);
+/// The time after which a get with a single replica copies its key, so that it does not pin its receive buffer. Other
+/// gets do that at their hedge delay.
+pub const KEY_COPIED_AFTER: Duration = Duration::from_millis(20);
 /// The number of gets after which the hedge delay is computed again, and older latencies lose half their weight.
 pub const HEDGE_SAMPLES: u32 = 256;
 /// The time after which an unanswered write makes its node overdue. It is twice the longest delay of a log batch on a

@@ -26,7 +26,7 @@ use super::plan::Plan;
 use super::replica_set::ReplicaSet;
 use super::write_back::{WriteBack, WriteBackStep};
 use crate::event::LoadResult;
-use crate::limits::READ_DEADLINES_APART_MAX;
+use crate::limits::{KEY_COPIED_AFTER, READ_DEADLINES_APART_MAX};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
@@ -100,8 +100,8 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         return cx.refuse(requester, Refusal::Busy);
     }
     let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);
-    let wake =
-        if may_hedge { plan.deadline.min(cx.now.instant + cx.state.late.hedging.delay()) } else { plan.deadline };
+    let delay = if may_hedge { cx.state.late.hedging.delay() } else { KEY_COPIED_AFTER };
+    let wake = plan.deadline.min(cx.now.instant + delay);
     cx.state.late.forget_old_loads(cx.now.instant);
     let get = Get {
         requester,
