@@ -124,6 +124,7 @@ fn read_head(medium: &Medium, name: &str) -> Result<Option<BackupHead>, BackupEr
     }
 }
 
+/// The name does not end with that of the node, because scripts select a node's backups by the pattern `*-NODE`.
 fn file_name(node: &str, disk: u64) -> String {
-    format!("{PREFIX}{disk:016x}-{node}")
+    format!("{PREFIX}{node}.{disk:016x}")
 }
