@@ -31,7 +31,7 @@ fn node_with_s3() -> (TestCluster, Shell, FaultyS3) {
 fn put_all(cluster: &TestCluster, value: &str) {
     let client = cluster.connect();
     for key in 0..KEYS {
-        client.put(&format!("k{key}"), value.to_owned(), &options("default")).expect("stored");
+        client.put(format!("k{key}"), value.to_owned(), &options("default")).expect("stored");
     }
 }
 
