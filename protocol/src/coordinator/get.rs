@@ -21,6 +21,7 @@ mod asking;
 
 use super::Requester;
 use super::context::{Context, refused};
+use super::flow::is_any_silent;
 use super::in_flight::{InFlight, Operation, Progress};
 use super::plan::Plan;
 use super::replica_set::ReplicaSet;
@@ -216,14 +217,15 @@ impl Get {
         if self.next_to_ask(others, cx).is_none() {
             return (Progress::Waits, deadline);
         }
-        if !cx.state.late.hedging.spend() {
+        let awaited = self.plan.quorum.silent(self.asked);
+        if !cx.state.late.hedging.spend() && !is_any_silent(&self.plan, awaited, cx) {
             cx.state.stats.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
             self.hedge = Hedge::Denied;
             // The useful hedges of other gets refill the budget, so try again after twice the time.
             return (Progress::Waits, deadline.min(now + (now - self.begun)));
         }
         cx.state.stats.read_hedges += 1;
-        (self.hedge, self.silent) = (Hedge::Sent, self.plan.quorum.silent(self.asked));
+        (self.hedge, self.silent) = (Hedge::Sent, awaited);
         while let Some(place) = self.next_to_ask(others, cx) {
             self.ask(place, self.whole.is_empty(), ticket, cx);
         }

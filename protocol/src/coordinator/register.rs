@@ -50,6 +50,7 @@ use core::time::Duration;
 
 use super::Requester;
 use super::context::Context;
+use super::flow::is_any_silent;
 use super::in_flight::{InFlight, Operation};
 use super::plan::{Access, Plan};
 use super::quorum::Quorum;
@@ -241,11 +242,12 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     if is_slow {
         register.silent = register.plan.quorum.silent(register.plan.quorum.replicas());
     }
+    let is_stuck = is_slow && is_any_silent(&register.plan, register.silent, cx);
     let (has_turn, wake) = (register.has_turn, register.wake());
     operations.wake_at(ticket, wake);
     if has_turn && is_attempt_over {
         bid(ticket, operations, cx);
-    } else if is_slow && cx.state.late.hedging.spend() {
+    } else if is_stuck || is_slow && cx.state.late.hedging.spend() {
         cx.state.stats.read_hedges += 1;
         read_again(ticket, operations, cx);
     } else if let Some(register) = get_mut(ticket, operations) {

@@ -206,6 +206,12 @@ fn obstacle(plan: &Plan, cx: &mut Context<'_>) -> Option<Obstacle> {
     is_closed.then_some(Obstacle::ClosedWindow)
 }
 
+/// True if a peer in `among` has sent nothing at all for a while. A get that waits for it needs no budget to hedge.
+pub(super) fn is_any_silent(plan: &Plan, among: ReplicaSet, cx: &mut Context<'_>) -> bool {
+    let now = cx.now.instant;
+    among.places().any(|place| window_at(plan, place, cx).is_some_and(|window| window.is_silent(now)))
+}
+
 /// True if the quorum is possible only with the replicas in `silent`, or with fallback nodes that are silent too.
 #[cold]
 fn needs_silent(plan: &Plan, silent: ReplicaSet, cx: &mut Context<'_>) -> bool {

@@ -26,6 +26,13 @@ impl Get {
         {
             self.ask(place, true, ticket, cx);
         }
+        // A get hedges only once, so a merge must not count on the replicas that the hedge was meant to bypass.
+        while self.is_merging
+            && !self.plan.quorum.suffice(self.candidates().without(self.silent.without(self.whole)))
+            && let Some(place) = self.next_to_tell_whole(self.plan.quorum.replicas(), cx)
+        {
+            self.ask(place, true, ticket, cx);
+        }
     }
 
     /// The replicas whose answer counts, or may still count, towards the quorum.
