@@ -9,7 +9,7 @@ use crate::proc::target;
 const PROGRAMS: &[&str] = &[
     "bash", "cat", "chown", "cp", "cut", "date", "dd", "env", "find", "grep", "head", "kill", "ls", "mkdir", "mount",
     "mv", "nice", "nohup", "prlimit", "rm", "setsid", "sh", "sleep", "tail", "timeout", "touch", "tr", "true",
-    "umount",
+    "truncate", "umount", "unshare", "wc",
 ];
 
 /// A cargo setting that runs tests with only [`PROGRAMS`] in their `PATH`. The compiler keeps the full `PATH`.
