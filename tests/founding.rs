@@ -168,7 +168,12 @@ fn what_has_a_successor_or_was_removed_does_not_come_back_not_even_as_a_copy() {
     cluster.wait_until_in_sync();
     cluster.node(1).kill();
     let order = |words: &[&str]| cluster.nodes()[0].order(&[&["cluster"], words].concat()).status.success();
-    assert!(order(&["leave", "n1", "--yes"]));
+    // The cluster may still be changing its topology for the new disk, which outdates a plan.
+    assert!(eventually(|| {
+        let left = cluster.nodes()[0].order(&["cluster", "leave", "n1", "--yes"]);
+        assert!(left.status.success() || String::from_utf8_lossy(&left.stderr).contains("plan it again"), "{left:?}");
+        left.status.success()
+    }));
     assert!(eventually(|| order(&["status"]) && order(&["remove", "n1"])));
     for _ in 0..2 {
         replace_by_copy(&data);
