@@ -25,7 +25,9 @@ fn busy_node() -> TestCluster {
     assert!(matches!(client.ask(&put("key", b"value")), DataAnswer::Stored { .. }));
     assert!(matches!(client.ask(&get("key")), DataAnswer::Found { .. }));
     let admin = cluster.node(0).admin;
-    let all_are_counted = || metric(admin, r#"rondo_requests_total{outcome="done"}"#) == 2.0;
+    // A request is counted when its reply is made, and timed when that is sent.
+    let counts = [r#"rondo_requests_total{outcome="done"}"#, "rondo_request_latency_seconds_count"];
+    let all_are_counted = || counts.iter().all(|name| metric(admin, name) == 2.0);
     assert!(eventually(all_are_counted), "{}", scrape(admin));
     cluster
 }

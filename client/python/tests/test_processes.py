@@ -104,17 +104,22 @@ def test_a_cancelled_wait_leaves_no_claim_on_the_lock(cluster, key):
 def test_exceptions_say_whether_a_write_may_have_happened(own_node):
     client = rondo.Client(*own_node.addresses)
     client.put("k", "v")
-    hasty = client.using(timeout=0.3)
+    hasty = client.using(timeout=1)
     with own_node.frozen(1):
         with pytest.raises(rondo.OutcomeUnknownError):
             hasty.put("k", "w")
         with pytest.raises(rondo.UnavailableError):
             hasty.get("k")
     own_node.signal(1, signal.SIGKILL)
-    eventually(lambda: own_node.run("ping", check=False).returncode != 0)
-    with pytest.raises(rondo.NotAppliedError) as caught:
-        hasty.put("k", "x")
-    assert caught.value.retryable and caught.value.kind == "unreachable"
+
+    def is_known_to_fail():
+        with pytest.raises((rondo.NotAppliedError, rondo.OutcomeUnknownError)) as caught:
+            hasty.put("k", "x")
+        error = caught.value
+        return isinstance(error, rondo.NotAppliedError) and error.retryable and error.kind == "unreachable"
+
+    # The kernel closes the sockets of a killed process one by one, and a put on an open one has an unknown outcome.
+    eventually(is_known_to_fail)
 
 
 @pytest.mark.parametrize("node", [1, 2, 3])
