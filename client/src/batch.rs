@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Changed, Error};
-use crate::limits::BATCH_FRAME_BYTES;
+use crate::limits::{BATCH_FRAME_BYTES, CONNECT_TIMEOUT};
 use crate::metrics::RequestKind;
 use crate::options::Options;
 use crate::outcome::{self, Context, Get, Operation, Outcome};
@@ -68,6 +68,12 @@ pub(crate) async fn perform(
     let began_at = Instant::now();
     let deadline = began_at + options.timeout.min(REQUEST_TIMEOUT_MAX);
     let kinds: Vec<RequestKind> = operations.iter().map(RequestKind::of).collect();
+    // The kind of frame for a put or delete depends on the keyspace, which may be newer than the topology.
+    let has_write = kinds.iter().any(|kind| matches!(kind, RequestKind::Put | RequestKind::Delete));
+    if has_write && pool.routing().keyspace(&options.keyspace).is_none() && options.check().is_ok() {
+        // Without a topology the write is sent as it is, and a node refuses it if that is wrong.
+        let _ = pool.refresh(CONNECT_TIMEOUT.min(options.timeout / 2)).await;
+    }
     let results = attempt_all(pool, operations, &kinds, options, deadline, admit).await;
     pool.metrics.count_call(&kinds, &results, began_at.elapsed());
     results
@@ -101,6 +107,7 @@ async fn attempt_all(
     let changers: Vec<(u64, u64)> = open.iter().filter_map(changer).collect();
     let mut attempt = 1;
     while !open.is_empty() {
+        pool.refresh_if_wanted();
         let (mut chunks, mut sent) = (split(pool, core::mem::take(&mut open), options), JoinSet::new());
         // A single chunk needs no task.
         let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
@@ -236,7 +243,7 @@ async fn look_again(
 fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<DataRequest, BadInput> {
     options.check()?;
     let routing = pool.routing();
-    let keyspace = routing.keyspaces().iter().find(|keyspace| keyspace.name.as_bytes() == &options.keyspace[..]);
+    let keyspace = routing.keyspace(&options.keyspace);
     let is_register = keyspace.is_some_and(|keyspace| keyspace.policy == ConflictPolicy::Register);
     let ttl = match &operation {
         Operation::Put { ttl, .. } => ttl.or(options.ttl),
@@ -283,12 +290,15 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
 /// Groups operations by target and kind into frames of bounded size.
 fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options) -> Vec<Chunk> {
     let routing = pool.routing();
-    let keyspace = routing.keyspaces().iter().find(|keyspace| keyspace.name.as_bytes() == &options.keyspace[..]);
     // A register stays with its coordinator while that answers, because two coordinators would compete for it.
-    let keyspace = keyspace.filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
+    let keyspace = routing.keyspace(&options.keyspace).filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
     let equals = keyspace.map_or(0, |keyspace| usize::from(keyspace.replicas));
     let targets_of = |open: &Open| {
-        let (mut targets, failed_at) = (pool.targets(open.request.key().token()), open.failed_at.as_ref());
+        let (token, failed_at) = (open.request.key().token(), open.failed_at.as_ref());
+        let mut targets = match keyspace.filter(|_| matches!(open.request, DataRequest::Get { .. })) {
+            Some(keyspace) => pool.targets_of_get(token, keyspace),
+            None => pool.targets(token),
+        };
         pool.order(&mut targets, Preference { equals, failed_at, skipped: options.skipped_nodes });
         targets
     };

@@ -281,6 +281,11 @@ impl Client {
         self.driver.handle.block_on(self.client.keys(wanted, options))
     }
 
+    /// Names the rack in which this program runs; see [`crate::Client::set_rack`].
+    pub fn set_rack(&self, rack: impl AsRef<str>) {
+        self.client.set_rack(rack);
+    }
+
     /// Sets the limits of the cache for gets with [`Options::max_staleness`]; see [`crate::Client::bound_cache`].
     pub fn bound_cache(&self, bounds: CacheBounds) {
         self.client.bound_cache(bounds);

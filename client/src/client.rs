@@ -134,6 +134,25 @@ impl Client {
         Ok(Client { pool: Arc::new(pool) })
     }
 
+    /// Names the rack in which this program runs, as in the nodes' setting `rack`. A get then asks a replica in that
+    /// rack first, unless the replica is overdue. Applies to all clones; an empty name undoes it.
+    ///
+    /// Writes, registers, listings and watches are routed as without a rack. So is a key without a replica in the rack.
+    /// A get at [`Level::One`](crate::Level::One) reads the near copy, which may lack this client's latest write.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), rondo_client::Error> {
+    /// # let server = rondo_fake_server::FakeServer::start();
+    /// let client = rondo_client::Client::connect(&[server.address()]).await?;
+    /// client.set_rack("zone-a");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn set_rack(&self, rack: impl AsRef<str>) {
+        self.pool.set_rack(rack.as_ref());
+    }
+
     /// Reads a key (1 B to 4 KiB). A missing key is not an error.
     ///
     /// # Errors
@@ -286,8 +305,8 @@ impl Client {
         self.pool.routing()
     }
 
-    /// Fetches the topology from the cluster. The client does this automatically when a reply has a newer epoch or a
-    /// connection is lost.
+    /// Fetches the topology from the cluster. The client does this automatically when a reply has a newer epoch, or a
+    /// connection is lost or cannot be opened.
     ///
     /// # Errors
     /// No node returned the topology.
@@ -307,9 +326,7 @@ impl Client {
     /// Returns the settings of the keyspace named in `options`. If the client's topology lacks that keyspace, the
     /// topology is refreshed first.
     pub(crate) async fn keyspace(&self, options: &Options) -> Result<Keyspace, Error> {
-        let find = |routing: Arc<Routing>| {
-            routing.keyspaces().iter().find(|keyspace| keyspace.name.as_bytes() == options.keyspace).cloned()
-        };
+        let find = |routing: Arc<Routing>| routing.keyspace(&options.keyspace).cloned();
         if let Some(keyspace) = find(self.routing()) {
             return Ok(keyspace);
         }

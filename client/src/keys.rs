@@ -80,6 +80,7 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
     pool.deposit();
     let (ask, mut attempt, mut failed_at) = (Ask::Keys(query), 1, None);
     loop {
+        pool.refresh_if_wanted();
         let mut targets = pool.targets(cursor.token());
         pool.order(&mut targets, Preference { failed_at: failed_at.as_ref(), ..Preference::default() });
         let Attempt { answer, address, .. } = pool.ask(&mut targets, &ask, deadline).await;

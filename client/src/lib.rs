@@ -31,6 +31,7 @@
 //! | list keys | [`Client::keys`], [`KeysWanted`] |
 //! | merge what concurrent writers have written | [`Get::values`], [`Options::context`] |
 //! | log in, and use TLS | [`Client::connect_as`], [`Login`] |
+//! | keep gets in the own zone | [`Client::set_rack`] |
 //! | know what an error means for a write | [`Error::changed`], [`Error::is_retryable`] |
 //!
 //! Keys are borrowed. Values are moved without a copy (`String`, `Vec<u8>`, [`Bytes`], literals); the `…_slice` methods

@@ -3,12 +3,14 @@
 use core::time::Duration;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use ahash::AHashMap;
 use rondo_protocol::lateness::Awaited;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::Token;
+use rondo_protocol::view::Keyspace;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::Cache;
@@ -38,6 +40,8 @@ pub(crate) struct Pool {
     seeds: Vec<Arc<str>>,
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
+    /// The rack in which the program runs.
+    rack: RwLock<Option<Box<str>>>,
     places: Mutex<AHashMap<Target, Place>>,
     /// The dedicated connections for long polls (`CHANGES` requests) of watches and feeds, by node and shard. Each
     /// pending long poll holds a clone of its connection's `Place`, so the reference count shows the load.
@@ -47,6 +51,10 @@ pub(crate) struct Pool {
     pub(crate) get_times: Mutex<GetTimes>,
     routing: RwLock<Arc<Routing>>,
     refreshed_at: Mutex<Option<Instant>>,
+    /// Set when a connection could not be opened: the node may have left, or have another address. The next request
+    /// starts a refresh. The failure does not start one itself, because refreshes open connections too, and would
+    /// repeat for as long as the cluster is down.
+    is_refresh_wanted: AtomicBool,
     budget: Mutex<RetryBudget>,
     /// A pool of idle client ids for register writes, each with its next sequence number. Registers use the id and the
     /// number to detect duplicate writes.
@@ -72,12 +80,14 @@ impl Pool {
             login,
             seeds,
             neighbour,
+            rack: RwLock::default(),
             health: Mutex::new([(target.address.clone(), health)].into_iter().collect()),
             places: Mutex::new([(target, ConnectionSlot::holding(connection))].into_iter().collect()),
             watch_places: Mutex::default(),
             get_times: Mutex::default(),
             routing: RwLock::new(Arc::new(routing)),
             refreshed_at: Mutex::default(),
+            is_refresh_wanted: AtomicBool::new(false),
             budget: Mutex::default(),
             changers: Mutex::default(),
             started_at: Instant::now(),
@@ -86,6 +96,10 @@ impl Pool {
 
     pub(crate) fn has_neighbour(&self) -> bool {
         self.neighbour.is_some()
+    }
+
+    pub(crate) fn set_rack(&self, rack: &str) {
+        *self.rack.write().unwrap_or_else(PoisonError::into_inner) = (!rack.is_empty()).then(|| rack.into());
     }
 
     /// Converts `now` to the cache's clock: the time since the pool was created.
@@ -105,6 +119,14 @@ impl Pool {
         let neighbour = self.neighbour.zip(self.seeds.first());
         let neighbour = neighbour.map(|(node, address)| routing.target_at(node, address.clone(), vnode));
         self.with_any_node(neighbour.into_iter().chain(routing.targets(vnode)).collect())
+    }
+
+    /// Like [`Pool::targets`], for a get in `keyspace`. A replica in the client's rack comes first.
+    pub(crate) fn targets_of_get(&self, token: Token, keyspace: &Keyspace) -> Vec<Target> {
+        let rack = self.rack.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(rack) = rack.as_deref().filter(|_| !self.has_neighbour()) else { return self.targets(token) };
+        let routing = self.routing();
+        self.with_any_node(routing.targets_from_rack(routing.ring().vnode(token), keyspace, rack).collect())
     }
 
     /// Appends fallback targets to `targets`: all other known nodes (on any shard), then the seed addresses.
@@ -184,7 +206,10 @@ impl Pool {
         Ok(async move {
             let _handshake = handshake;
             let opened = Connection::open(&target, &pool.login, &pool.metrics, Arc::clone(&health)).await;
-            let (connection, routing) = opened.inspect_err(|error| health.on_not_opened(error, Instant::now()))?;
+            let (connection, routing) = opened.inspect_err(|error| {
+                health.on_not_opened(error, Instant::now());
+                pool.is_refresh_wanted.store(true, Ordering::Relaxed);
+            })?;
             health.on_opened(Instant::now());
             pool.learn(routing);
             Ok(connection)
@@ -244,6 +269,13 @@ impl Pool {
         }
     }
 
+    /// Schedules a topology refresh if a connection could not be opened since the last one began.
+    pub(crate) fn refresh_if_wanted(self: &Arc<Pool>) {
+        if self.is_refresh_wanted.load(Ordering::Relaxed) {
+            self.refresh_later();
+        }
+    }
+
     /// Refreshes the topology in the background, at most once per `REFRESH_INTERVAL_MIN`.
     fn refresh_later(self: &Arc<Pool>) {
         self.refresh_later_at(None);
@@ -258,6 +290,7 @@ impl Pool {
             return;
         }
         *refreshed_at = Some(now);
+        self.is_refresh_wanted.store(false, Ordering::Relaxed);
         let pool = self.clone();
         tokio::spawn(async move { pool.refresh_at(first, CONNECT_TIMEOUT).await.map(|_| ()) });
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::{Ring, RingError, VNode, shard_of};
 use rondo_protocol::trouble::Troubles;
-use rondo_protocol::view::Keyspace;
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::{HelloExtras, SyncState, TopologyNode, TopologyReply};
 
 /// An immutable snapshot of the cluster's topology. A newer one replaces it as a whole.
@@ -102,10 +102,27 @@ impl Routing {
     /// Returns the destinations for requests to `vnode`, best first. For each node of the preference list, this is the
     /// shard that owns `vnode`. Nodes without a known address are skipped.
     pub fn targets(&self, vnode: VNode) -> impl Iterator<Item = Target> {
-        self.ring.preference_list(vnode).iter().filter_map(move |id| {
-            let address = self.node(*id)?.client_addr.clone()?;
-            Some(self.target_at(*id, address, vnode))
-        })
+        self.ring.preference_list(vnode).iter().filter_map(move |id| self.target(*id, vnode))
+    }
+
+    /// Like [`Routing::targets`], for a get of a client in `rack`: the first replica in that rack moves to the front.
+    /// A register keeps the order of the preference list, because two coordinators would compete for it.
+    pub fn targets_from_rack(&self, vnode: VNode, keyspace: &Keyspace, rack: &str) -> impl Iterator<Item = Target> {
+        let list = self.ring.preference_list(vnode);
+        let replicas = if keyspace.policy == ConflictPolicy::Register { 0 } else { usize::from(keyspace.replicas) };
+        let is_near = |id: &&NodeId| self.node(**id).is_some_and(|node| *node.rack == *rack);
+        let near = list.iter().take(replicas).find(is_near);
+        let others = list.iter().filter(move |id| Some(*id) != near);
+        near.into_iter().chain(others).filter_map(move |id| self.target(*id, vnode))
+    }
+
+    /// Returns the keyspace with this name.
+    pub fn keyspace(&self, name: impl AsRef<[u8]>) -> Option<&Keyspace> {
+        self.keyspaces.iter().find(|keyspace| keyspace.name.as_bytes() == name.as_ref())
+    }
+
+    fn target(&self, id: NodeId, vnode: VNode) -> Option<Target> {
+        Some(self.target_at(id, self.node(id)?.client_addr.clone()?, vnode))
     }
 
     /// Returns the request destination on node `id`: its `address`, and the shard that owns `vnode` there.

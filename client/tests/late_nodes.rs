@@ -42,6 +42,25 @@ async fn with_owner_first(keyspace: &str) -> (Vec<FakeServer>, Client) {
 }
 
 #[test]
+async fn gets_prefer_the_own_rack_until_its_replica_is_silent() {
+    let (servers, _) = with_owner_first("default").await;
+    servers[0].set_replicas(3);
+    let client = connect(&servers).await;
+    let (routing, near) = (client.routing(), &servers[2]);
+    let is_near = |address: &str| address == near.address();
+    let node = routing.nodes().iter().find(|node| node.client_addr.as_deref().is_some_and(is_near));
+    client.set_rack(&node.expect("a member").rack);
+    eventually(async || {
+        let before = servers.iter().map(FakeServer::requests).collect::<Vec<_>>();
+        client.get("k", &patient()).await.expect("an answer");
+        servers.iter().zip(before).map(|(server, before)| server.requests() - before).eq([0, 0, 1])
+    })
+    .await;
+    near.behave(Behaviour::Silent);
+    timeout(SOON, client.get("k", &patient())).await.expect("another rack answers").expect("an answer");
+}
+
+#[test]
 async fn all_reads_in_flight_survive_a_node_that_falls_silent_whatever_the_budget() {
     let (servers, client) = with_owner_first("default").await;
     servers[0].behave(Behaviour::Silent);

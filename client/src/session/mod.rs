@@ -39,8 +39,8 @@ use rondo_protocol::watch::FollowerQuery;
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{
-    AdminPort, BatchKind, ClientHello, ClientReply, EncodeError, Frame, ServerHello, decode_reply, encode_batch,
-    encode_data, encode_get, encode_keys, hello, next_frame,
+    AdminPort, BatchKind, ClientHello, ClientReply, DataAnswer, EncodeError, Frame, ServerHello, decode_reply,
+    encode_batch, encode_data, encode_get, encode_keys, hello, next_frame,
 };
 
 use crate::limits::{CLOCK_AGE_MAX, IN_FLIGHT_MAX};
@@ -363,33 +363,14 @@ impl<T> Session<T> {
             self.late_answers += 1;
             return Ok(None);
         };
-        let answer = match (expected, reply) {
-            (Expected::Data, ClientReply::Data(answer)) => Answer::Data(answer::outcome_of(answer)),
-            (Expected::Batch { items }, ClientReply::Batch(answers)) if answers.len() == items => {
-                Answer::Batch(answers.into_iter().map(answer::outcome_of).collect())
+        match answer_of(id, expected, reply, routing.cluster_id()) {
+            Ok(answer) => Ok(Some((tag, answer))),
+            Err(error) => {
+                // The request counts as unanswered, so that `close` returns its tag and the caller learns the error.
+                self.unanswered.insert(tag, expected);
+                Err(error)
             }
-            // The whole batch was refused: each item gets that refusal.
-            (Expected::Batch { items }, ClientReply::Data(answer)) => {
-                Answer::Batch(vec![answer::outcome_of(answer); items])
-            }
-            (Expected::Keys, ClientReply::Keys(keys)) => Answer::Data(Ok(answer::outcome_of_keys(keys))),
-            (Expected::Keys | Expected::Changes | Expected::WatchGet, ClientReply::Data(answer)) => {
-                Answer::Data(answer::outcome_of(answer))
-            }
-            (Expected::Changes, ClientReply::Changes(reply)) => {
-                return Ok(Some((tag, AnyAnswer::Watch(WatchReply::Changes(reply)))));
-            }
-            (Expected::WatchGet, ClientReply::Watched(read)) => {
-                return Ok(Some((tag, AnyAnswer::Watch(WatchReply::Read(read)))));
-            }
-            (Expected::Pong, ClientReply::Pong { .. }) => Answer::Pong,
-            (Expected::Topology, ClientReply::Topology(topology)) => {
-                Answer::Topology(Box::new(Routing::new(routing.cluster_id(), *topology)?))
-            }
-            (_, ClientReply::Error(error)) => Answer::NotUnderstood(error),
-            _ => return Err(SessionError::OtherKind { id: id.0 }),
-        };
-        Ok(Some((tag, AnyAnswer::Public(answer))))
+        }
     }
 
     /// Abandons the request `id` and returns its tag; `None` if it was already answered or abandoned. It counts as in
@@ -418,4 +399,36 @@ impl<T> Session<T> {
         self.stage = SessionStage::Failed;
         self.unanswered.drain()
     }
+}
+
+/// Converts the reply to the request `id`, or fails if it is not of the `expected` kind.
+fn answer_of(
+    id: RequestId,
+    expected: Expected,
+    reply: ClientReply,
+    cluster_id: u64,
+) -> Result<AnyAnswer, SessionError> {
+    let answer = match (expected, reply) {
+        (Expected::Data, ClientReply::Data(answer)) => Answer::Data(outcome_of(answer)),
+        (Expected::Batch { items }, ClientReply::Batch(answers)) if answers.len() == items => {
+            Answer::Batch(answers.into_iter().map(outcome_of).collect())
+        }
+        // The whole batch was refused: each item gets that refusal.
+        (Expected::Batch { items }, ClientReply::Data(answer @ DataAnswer::Refused { .. })) => {
+            Answer::Batch(vec![outcome_of(answer); items])
+        }
+        (Expected::Keys, ClientReply::Keys(keys)) => Answer::Data(Ok(answer::outcome_of_keys(keys))),
+        (Expected::Keys | Expected::Changes | Expected::WatchGet, ClientReply::Data(answer)) => {
+            Answer::Data(outcome_of(answer))
+        }
+        (Expected::Changes, ClientReply::Changes(reply)) => return Ok(AnyAnswer::Watch(WatchReply::Changes(reply))),
+        (Expected::WatchGet, ClientReply::Watched(read)) => return Ok(AnyAnswer::Watch(WatchReply::Read(read))),
+        (Expected::Pong, ClientReply::Pong { .. }) => Answer::Pong,
+        (Expected::Topology, ClientReply::Topology(topology)) => {
+            Answer::Topology(Box::new(Routing::new(cluster_id, *topology)?))
+        }
+        (_, ClientReply::Error(error)) => Answer::NotUnderstood(error),
+        _ => return Err(SessionError::OtherKind { id: id.0 }),
+    };
+    Ok(AnyAnswer::Public(answer))
 }

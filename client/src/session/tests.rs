@@ -239,6 +239,7 @@ fn a_pong_is_no_answer_to_a_get() {
     encode_pong(id.0, NOW, b"", &mut pong);
     session.receive(&pong);
     assert!(matches!(session.next_completed(NOW), Err(SessionError::OtherKind { .. })));
+    assert_eq!(session.close(), ['a'], "the caller learns why the session has failed");
 }
 
 #[test]

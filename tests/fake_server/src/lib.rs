@@ -10,7 +10,7 @@ use core::num::NonZeroU16;
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Instant, UNIX_EPOCH};
@@ -86,6 +86,8 @@ struct Node {
 #[derive(Debug)]
 struct Cluster {
     epoch: AtomicU64,
+    /// N of the keyspace `default`, as the topology reports it.
+    replicas: AtomicU8,
     started_at: Instant,
     clock: AtomicU64,
     ring: Ring,
@@ -130,6 +132,7 @@ impl FakeServer {
         let ring = Ring::lay_out(bits, members.collect()).expect("made names make a ring");
         let cluster = Arc::new(Cluster {
             epoch: AtomicU64::new(1),
+            replicas: AtomicU8::new(1),
             started_at: Instant::now(),
             clock: AtomicU64::new(1),
             ring,
@@ -200,6 +203,11 @@ impl FakeServer {
     /// Sets the epoch of the whole cluster.
     pub fn set_epoch(&self, epoch: u64) {
         self.node.cluster.epoch.store(epoch, Ordering::SeqCst);
+    }
+
+    /// Sets N of the keyspace `default` in the topology, for clients that connect later. The default is 1.
+    pub fn set_replicas(&self, replicas: u8) {
+        self.node.cluster.replicas.store(replicas, Ordering::SeqCst);
     }
 
     /// Closes all connections. New ones are still accepted.
@@ -434,7 +442,7 @@ impl Node {
 
     fn topology(&self) -> TopologyReply {
         let keyspaces = vec![
-            Keyspace::new("default", 1, ConflictPolicy::Lww),
+            Keyspace::new("default", self.cluster.replicas.load(Ordering::SeqCst), ConflictPolicy::Lww),
             Keyspace::new("registers", 1, ConflictPolicy::Register),
             Keyspace::new("siblings", 1, ConflictPolicy::Siblings),
         ];
