@@ -136,6 +136,9 @@ pub(crate) struct CommonArguments {
     /// Send each request to an arbitrary node and shard, not to the one that owns the key
     #[arg(long)]
     pub(crate) unrouted: bool,
+    /// The rack in which the load generator runs. A get asks a replica in that rack first
+    #[arg(long, value_name = "RACK", conflicts_with_all = ["target", "unrouted"])]
+    pub(crate) rack: Option<String>,
     /// Server process whose CPU time is measured during the run; may be repeated
     #[arg(long, value_name = "PID")]
     pub(crate) server_pid: Vec<u32>,
@@ -277,6 +280,7 @@ mod tests {
         for own in ["--target redis://localhost:6379", "--unrouted", "--retry-for 1s", "--no-retry-unknown"] {
             check(&format!("run --client {own}"), false);
         }
+        check("run --rack a --unrouted", false);
         check("run --ttl 5s", true);
         check("run --ttl 0s", false);
         check("run --ttl 5s --record file", false);

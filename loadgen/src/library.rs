@@ -63,6 +63,7 @@ impl LibraryLoop {
         let (counts, login) = (LibraryCounts::default(), plan.login.clone().unwrap_or_else(Login::anonymous));
         let connect = async {
             let client = Client::connect_as(login, &plan.common.addr).await.map_err(io::Error::other)?;
+            client.set_rack(plan.common.rack.as_deref().unwrap_or_default());
             let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
             let timer = pipe::Receiver::from_owned_fd_unchecked(timer)?;
             io::Result::Ok(Calls { worker, client, tasks: JoinSet::new(), timer, timer_at: None, started_at: None })

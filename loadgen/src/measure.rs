@@ -1,5 +1,6 @@
 //! Runs one load: checks the plan, connects, starts the threads, and judges the result.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -68,6 +69,11 @@ fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>
     let routing = client.routing();
     if !routing.keyspaces().iter().any(|keyspace| keyspace.name == common.keyspace) {
         return Err(io::Error::other(format!("the cluster has no keyspace {:?}", common.keyspace)));
+    }
+    let racks = BTreeSet::from_iter(routing.nodes().iter().map(|node| &*node.rack));
+    if let Some(rack) = common.rack.as_deref().filter(|rack| !racks.contains(rack)) {
+        let racks = Vec::from_iter(racks).join(", ");
+        return Err(io::Error::other(format!("--rack {rack}: no node is in that rack; the cluster has {racks}")));
     }
     Ok(routing)
 }

@@ -231,6 +231,27 @@ fn puts_that_fail_for_a_program_fail_with_the_client_and_are_named_as_repeated_w
 }
 
 #[test]
+fn gets_go_to_the_rack_of_the_load_generator() {
+    let servers = FakeServer::start_cluster(3, 1);
+    servers[0].set_replicas(3);
+    let requests = || servers.iter().map(FakeServer::requests).collect::<Vec<_>>();
+    check(&servers[0], "load --keys 60 --value-size 32 --timeout 60s --rack rack-1", 0);
+    let loaded = requests();
+    assert!(!loaded.contains(&0), "puts go to all racks: {loaded:?}");
+    check(&servers[0], "verify --keys 60 --timeout 60s --rack rack-1", 0);
+    assert_eq!(requests(), [loaded[0], loaded[1] + 60, loaded[2]]);
+    // The library passes over a late replica, so on a busy machine a run may use other racks too.
+    let stays_in_rack = |_| {
+        let before = servers[2].requests();
+        check(&servers[2], "verify --client --depth 1 --keys 12 --timeout 60s --rack rack-2", 0);
+        12 <= servers[2].requests() - before
+    };
+    assert!((0..200).any(stays_in_rack));
+    let refused = loadgen(&servers[0], "verify --rack rack-3");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("the cluster has rack-0, rack-1, rack-2"));
+}
+
+#[test]
 fn the_retries_of_the_client_library_are_counted() {
     let servers = FakeServer::start_cluster(3, 1);
     servers[2].behave(Behaviour::Refusing(Refusal::DiskFull));

@@ -150,7 +150,7 @@ pub(crate) struct Worker {
 impl Worker {
     pub(crate) fn new(plan: Arc<Plan>, thread: usize, routing: Arc<Routing>) -> Worker {
         let mut targets = Vec::new();
-        let routes = Routes::new(&routing, !plan.common.unrouted, &mut targets);
+        let routes = Routes::new(&routing, &plan.common, &mut targets);
         let pacing = match &plan.work {
             Work::Run(run, _) => {
                 run.rate.map(|rate| Pacing::new(run.arrivals, rate / plan.threads() as f64, thread, plan.threads()))
@@ -226,7 +226,7 @@ impl Worker {
     /// caller must open.
     pub(crate) fn opened(&mut self, lane: usize, dialogue: Dialogue<Operation>) {
         if let Some(routing) = dialogue.routing().filter(|routing| routing.is_better_than(&self.routing)) {
-            self.routes = Routes::new(routing, !self.plan.common.unrouted, &mut self.targets);
+            self.routes = Routes::new(routing, &self.plan.common, &mut self.targets);
             self.routing = Arc::new(routing.clone());
             self.add_lanes();
         }

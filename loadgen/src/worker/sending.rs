@@ -61,7 +61,7 @@ impl Worker {
         preferred: Option<usize>,
         encode: impl Fn(&mut Dialogue<Operation>, Operation, &mut Vec<u8>) -> bool,
     ) -> bool {
-        let groups = self.routes.groups(token);
+        let groups = self.routes.groups(token, !self.is_writing(&operation));
         // At a fixed rate (open loop), `depth` limits the requests in flight on each connection. Otherwise it limits
         // only their total, which `begin_more` enforces.
         let is_open_loop = self.is_open_loop();
