@@ -8,6 +8,8 @@ class RondoError(Exception):
     """A short identifier for logs and metrics, such as `not_enough_replicas`."""
     retryable: bool = False
     """True if the same call may succeed later."""
+    retry_after: float | None = None
+    """The seconds that the node asks the client to wait before it tries again."""
 
 
 class NotAppliedError(RondoError):
@@ -46,7 +48,9 @@ _CONFLICTS = {"bad_context", "not_remembered", "too_many_siblings"}
 _INVALID = {"bad_input", "bad_key", "bad_quorum", "bad_ttl", "other_policy", "unknown_keyspace", "value_too_large"}
 
 
-def error_of(kind: str, message: str, is_unknown: bool = False, is_retryable: bool = False) -> RondoError:
+def error_of(
+    kind: str, message: str, is_unknown: bool = False, is_retryable: bool = False, retry_after: float | None = None
+) -> RondoError:
     """Builds the exception for an error of the Rust client."""
     error: RondoError
     if is_unknown:
@@ -62,5 +66,5 @@ def error_of(kind: str, message: str, is_unknown: bool = False, is_retryable: bo
         error = UnavailableError(message)
     else:
         error = NotAppliedError(message)
-    error.kind, error.retryable = kind, is_retryable
+    error.kind, error.retryable, error.retry_after = kind, is_retryable, retry_after
     return error

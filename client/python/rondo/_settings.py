@@ -37,6 +37,7 @@ class Settings:
         user: str | None = None,
         password: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
+        rack: str | None = None,
     ) -> None:
         """Creates a client, which connects at its first request.
 
@@ -50,10 +51,11 @@ class Settings:
             user: Default: `RONDO_USER`.
             password: Default: `RONDO_PASSWORD`.
             ca_file: Enables TLS, with the file that `rondo cluster ca` prints. Default: `RONDO_CACERT`.
+            rack: The `rack` of the nodes in this program's zone. A get asks a replica there first, unless that is late.
         """
         ca_file = ca_file or _variable("RONDO_CACERT")
         ca = Path(ca_file).expanduser().read_bytes() if ca_file else None
-        self._connections = _native.Connections(_complete(addresses), _login(user, password), ca)
+        self._connections = _native.Connections(_complete(addresses), _login(user, password), ca, rack or "")
         self._set(
             _Options(
                 keyspace=keyspace,

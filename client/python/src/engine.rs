@@ -31,6 +31,8 @@ const STALE_AFTER: Duration = Duration::from_millis(1);
 pub struct Connections {
     addresses: Vec<String>,
     login: Login,
+    /// Empty if the program has not named its rack.
+    rack: String,
     /// The engine, once started. The mutex is locked only while the GIL is held, so a fork never copies it in the
     /// locked state.
     engine: Mutex<Option<ProcessLocal<Arc<Engine>>>>,
@@ -53,6 +55,7 @@ pub struct Engine {
 pub struct Connector {
     addresses: Vec<String>,
     login: Login,
+    rack: String,
     client: OnceLock<Client>,
     /// Receives the result of the latest attempt to connect.
     attempt: Mutex<Option<ConnectResult>>,
@@ -78,6 +81,7 @@ impl Connections {
         addresses: Vec<String>,
         user: Option<(String, String)>,
         ca: Option<&[u8]>,
+        rack: String,
     ) -> PyResult<Self> {
         let login = user.map_or_else(Login::anonymous, |(user, password)| Login::new(user, password));
         let login = login.client_name(concat!("rondo-kv/", env!("CARGO_PKG_VERSION")));
@@ -85,7 +89,7 @@ impl Connections {
             Some(pem) => login.trust_pem(pem).map_err(|error| invalid_argument(py, format!("ca_file: {error}")))?,
             None => login,
         };
-        Ok(Connections { addresses, login, engine: Mutex::new(None) })
+        Ok(Connections { addresses, login, rack, engine: Mutex::new(None) })
     }
 
     /// Releases the engine (runtime and connections). Calls in progress and held locks keep it alive until they finish.
@@ -103,6 +107,7 @@ impl Connections {
         let connector = Connector {
             addresses: self.addresses.clone(),
             login: self.login.clone(),
+            rack: self.rack.clone(),
             client: OnceLock::new(),
             attempt: Mutex::default(),
         };
@@ -194,6 +199,7 @@ impl Connector {
         let mut attempt = self.attempt();
         let ended = tokio::time::timeout(timeout, attempt.wait_for(Option::is_some)).await;
         let client = ended.ok().and_then(|ended| ended.ok()?.clone()).ok_or_else(|| self.silence())??;
+        client.set_rack(&self.rack);
         Ok(self.client.get_or_init(|| client))
     }
 

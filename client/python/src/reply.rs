@@ -75,7 +75,11 @@ pub fn into_python<'py>(
         Ok(reply) => reply,
         Err(failure) => {
             let (error, is_unknown) = (&failure.error, failure.is_unknown());
-            return ("error", (error.kind(), error.to_string(), is_unknown, error.is_retryable()))
+            let retry_after = match error {
+                Error::Refused { retry_after, .. } => retry_after.map(|delay| delay.as_secs_f64()),
+                _ => None,
+            };
+            return ("error", (error.kind(), error.to_string(), is_unknown, error.is_retryable(), retry_after))
                 .into_bound_py_any(py);
         }
     };
