@@ -77,6 +77,10 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 		_ = c.Close()
 		return nil, r.err
 	}
+	isNear := func(m member) bool { return m.rack == c.rack }
+	if c.rack != "" && !slices.ContainsFunc(c.topology.Load().members, isNear) {
+		c.log.Warn("rondo: no node is in the client's rack", "rack", c.rack)
+	}
 	c.spawn(c.refreshWhenAsked)
 	return c, nil
 }
@@ -124,7 +128,7 @@ func (c *Client) learn(clusterID uint64, t *topology) bool {
 	if old != nil && (clusterID != c.clusterID || !t.supersedes(old)) {
 		return clusterID == c.clusterID
 	}
-	t.peers, t.routes = make([]*peer, len(t.members)), make([]atomic.Pointer[[]*peer], len(t.owners))
+	t.peers, t.routes = make([]*peer, len(t.members)), make([]atomic.Pointer[routes], len(t.owners))
 	for i, m := range t.members {
 		if m.address == "" {
 			continue
@@ -135,7 +139,7 @@ func (c *Client) learn(clusterID uint64, t *topology) bool {
 		t.peers[i] = c.peers[m.address]
 		t.peers[i].shards.Store(uint32(m.shards))
 	}
-	t.seeds = c.seeds
+	t.seeds, t.rack = c.seeds, c.rack
 	for address, p := range c.peers {
 		if !p.isSeed && !slices.Contains(t.peers, p) {
 			p.isRetired.Store(true)
@@ -170,10 +174,13 @@ func (c *Client) refreshWhenAsked() {
 		case <-c.life.Done():
 			return
 		case first := <-c.refreshes:
+			pause := refreshInterval
 			if err := c.refresh(c.life, first, time.Now().Add(connectTimeout)); err != nil {
 				c.log.Debug("rondo: cannot refresh the topology", "error", err)
+				// Its failed connections have asked for the next refresh already.
+				pause = reconnectInterval
 			}
-			c.sleep(c.life, refreshInterval)
+			c.sleep(c.life, pause)
 		}
 	}
 }
@@ -181,10 +188,9 @@ func (c *Client) refreshWhenAsked() {
 // refresh fetches the topology, from the node first if that is not nil.
 func (c *Client) refresh(ctx context.Context, first *peer, deadline time.Time) *Error {
 	t := c.topology.Load()
-	route := t.route(rand.IntN(len(t.owners)))
+	route := t.route(rand.IntN(len(t.owners)), 0)
 	if first != nil {
-		others := slices.DeleteFunc(slices.Clone(route), func(p *peer) bool { return p == first })
-		route = append([]*peer{first}, others[:min(len(others), routeMax-1)]...)
+		route = withFirst(route, first)
 	}
 	var r reply
 	for attempt := 0; attempt == 0 || r.err != nil; attempt++ {

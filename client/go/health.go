@@ -87,7 +87,7 @@ func (h *health) queue(op opcode) *timeQueue {
 	switch op {
 	case opChanges:
 		return nil
-	case opGet, opPing:
+	case opGet, opWatchGet, opPing:
 		return &h.gets
 	}
 	return &h.others

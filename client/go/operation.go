@@ -119,7 +119,7 @@ func (c *call) prepare(ctx context.Context, o *operation) *Error {
 	}
 	// Two coordinators would compete for a register, so its replicas keep their order.
 	if info, _ := c.client.topology.Load().keyspace(c.keyspace); info.policy != registers {
-		o.equals = info.replicas
+		o.equals, o.prefersRack = info.replicas, o.op == opGet
 	}
 	o.token = tokenOf(c.keyspace, o.key)
 	return nil

@@ -106,7 +106,8 @@ func (d *decoder) answer(op opcode, address string) (a answer) {
 	case statusChanged, statusConflict:
 		d.require(op == opChange && values <= 1)
 	case statusRefused:
-		if d.require(0 < code && int(code) < len(refusals)); !d.invalid {
+		isBare := a.Receipt == Receipt{} && contextBytes == 0 && values == 0
+		if d.require(isBare && 0 < code && int(code) < len(refusals)); !d.invalid {
 			a.err = refusal(code, address)
 			a.err.RetryAfter = time.Duration(detail>>16) * time.Millisecond
 		}

@@ -19,6 +19,8 @@ type aim struct {
 type preference struct {
 	// equals is the number of first nodes that serve the request equally well.
 	equals int
+	// prefersRack lets the one of them that is in the client's rack come first.
+	prefersRack bool
 	// failedAt is the node of the previous attempt. This one begins with the next.
 	failedAt *peer
 	// skipped is the number of answering nodes to pass over.
@@ -27,8 +29,11 @@ type preference struct {
 
 func (c *Client) aimAt(token uint64, prefer preference) aim {
 	t := c.topology.Load()
-	vnode := t.vnode(token)
-	return aim{route: c.order(t.route(vnode), prefer), vnode: vnode}
+	vnode, nearAmong := t.vnode(token), 0
+	if prefer.prefersRack {
+		nearAmong = prefer.equals
+	}
+	return aim{route: c.order(t.route(vnode, nearAmong), prefer), vnode: vnode}
 }
 
 // order puts the nodes that answer first. It does not modify route.

@@ -18,6 +18,7 @@ type settings struct {
 	log      *slog.Logger
 	hooks    Hooks
 	attempts int
+	rack     string
 }
 
 // Hooks lets a program count what the client does. Any field may be nil. The functions are called concurrently, and
@@ -67,6 +68,16 @@ func WithTLS(config *tls.Config) ClientOption {
 		}
 		s.tls = config.Clone()
 		s.tls.MinVersion = tls.VersionTLS13
+		return nil
+	}
+}
+
+// WithRack names the rack in which the program runs, as in the nodes' setting `rack`. A get then asks a replica in that
+// rack first, unless the replica is overdue. Writes, registers, listings and watches are routed as without a rack.
+// An empty name has no effect.
+func WithRack(rack string) ClientOption {
+	return func(s *settings) *Error {
+		s.rack = rack
 		return nil
 	}
 }

@@ -16,8 +16,20 @@ type topology struct {
 	// peers has an entry for each member, nil if its address is unknown.
 	peers []*peer
 	seeds []*peer
-	// routes caches the result of route for each vnode.
-	routes []atomic.Pointer[[]*peer]
+	// rack is that of the client, or empty.
+	rack string
+	// routes caches the result of routesOf for each vnode.
+	routes []atomic.Pointer[routes]
+}
+
+// routes holds the nodes to try for a vnode.
+type routes struct {
+	// plain is the preference list, then other members, then the seeds.
+	plain []*peer
+	// near is the same with the first node of the client's rack in front, or nil. That node has the index nearIndex in
+	// the preference list.
+	near      []*peer
+	nearIndex int
 }
 
 type member struct {
@@ -117,18 +129,29 @@ func (t *topology) preferenceList(vnode int) []int {
 	return list[:min(len(list), replicasMax)]
 }
 
-// route returns the nodes to try for a vnode: its preference list, then other members, then the seeds.
-func (t *topology) route(vnode int) []*peer {
-	if route := t.routes[vnode].Load(); route != nil {
-		return *route
+// route returns the nodes to try for a vnode. A node of the client's rack comes first, if one is among the first
+// nearAmong of the preference list.
+func (t *topology) route(vnode, nearAmong int) []*peer {
+	r := t.routes[vnode].Load()
+	if r == nil {
+		r = t.routesOf(vnode)
+		t.routes[vnode].Store(r)
 	}
+	if r.near != nil && r.nearIndex < nearAmong {
+		return r.near
+	}
+	return r.plain
+}
+
+func (t *topology) routesOf(vnode int) *routes {
 	var route []*peer
 	add := func(p *peer) {
 		if p != nil && len(route) < routeMax && !slices.Contains(route, p) {
 			route = append(route, p)
 		}
 	}
-	for _, index := range t.preferenceList(vnode) {
+	list := t.preferenceList(vnode)
+	for _, index := range list {
 		add(t.peers[index])
 	}
 	for i := 0; i < len(t.peers) && len(route) < replicasMax; i++ {
@@ -137,6 +160,16 @@ func (t *topology) route(vnode int) []*peer {
 	for _, seed := range t.seeds {
 		add(seed)
 	}
-	t.routes[vnode].Store(&route)
-	return route
+	r := &routes{plain: route}
+	r.nearIndex = slices.IndexFunc(list, func(index int) bool { return t.members[index].rack == t.rack })
+	if t.rack != "" && r.nearIndex >= 0 && t.peers[list[r.nearIndex]] != nil {
+		r.near = withFirst(route, t.peers[list[r.nearIndex]])
+	}
+	return r
+}
+
+// withFirst returns a copy of route that begins with first.
+func withFirst(route []*peer, first *peer) []*peer {
+	others := slices.DeleteFunc(slices.Clone(route), func(p *peer) bool { return p == first })
+	return append([]*peer{first}, others[:min(len(others), routeMax-1)]...)
 }

@@ -16,10 +16,16 @@ record Aim(List<Peer> route, int vnode, boolean isExact) {
      * What orders the nodes, besides their health.
      *
      * @param equal the number of first nodes that serve the request equally well
+     * @param prefersRack lets the one of them that is in the client's rack come first
      * @param failedAt the node of the previous attempt, or null; this one begins with the next
      * @param skipped the number of answering nodes to pass over
      */
-    record Preference(int equal, Peer failedAt, int skipped) {}
+    record Preference(int equal, boolean prefersRack, Peer failedAt, int skipped) {
+        /** Keeps the order of the nodes. */
+        static Preference after(Peer failedAt) {
+            return new Preference(0, false, failedAt, 0);
+        }
+    }
 
     private record Ranked(Peer peer, State state, long overdueBy) {}
 

@@ -41,7 +41,8 @@ record Answer(int status, long detail, Receipt receipt, Version version, List<by
             case NOT_FOUND -> opcode == Opcode.GET && count == 0;
             case STORED -> opcode == Opcode.PUT || opcode == Opcode.DELETE;
             case CHANGED, CONFLICT -> opcode == Opcode.CHANGE && count <= 1;
-            case REFUSED -> 1 <= code && code <= ErrorKind.BAD_TTL.ordinal() + 1;
+            case REFUSED -> 1 <= code && code <= ErrorKind.BAD_TTL.ordinal() + 1
+                    && receipt.equals(Receipt.NONE) && contextBytes == 0 && count == 0;
             default -> status == UNKNOWN;
         }, "an answer does not fit its request");
         if (status == REFUSED) {

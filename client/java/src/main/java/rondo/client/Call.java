@@ -101,7 +101,8 @@ final class Call {
         List<Frame> frames = new ArrayList<>(1);
         Map<Group, Frame> last = new HashMap<>();
         for (Operation operation : due) {
-            Aim.Preference prefer = new Aim.Preference(equalReplicas, operation.failedAt, operation.skipped);
+            boolean isGet = operation.opcode == Opcode.GET;
+            Aim.Preference prefer = new Aim.Preference(equalReplicas, isGet, operation.failedAt, operation.skipped);
             Aim aim = cluster.aimAt(Xxh3.high128(operation.routedKey), prefer);
             Peer first = aim.route().get(0);
             Group group = new Group(first, first.shardOf(aim.vnode()), operation.opcode, operation.action);

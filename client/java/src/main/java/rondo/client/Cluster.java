@@ -27,8 +27,17 @@ import rondo.client.Topology.KeyspaceInfo;
 final class Cluster {
     static final System.Logger LOG = System.getLogger("rondo.client");
 
-    /** The login is USER:PASSWORD or empty. The other fields but the executor may be null. */
-    record Settings(byte[] login, SSLContext tls, ClientListener listener, Executor callbacks, int attempts) {}
+    /** The login is USER:PASSWORD or empty. The rack may be empty. TLS and the listener may be null. */
+    record Settings(
+            byte[] login, SSLContext tls, ClientListener listener, Executor callbacks, int attempts, String rack) {}
+
+    /**
+     * The nodes to try for a vnode.
+     *
+     * @param near the same with the first node of the client's rack in front
+     * @param nearIndex the index of that node in the preference list
+     */
+    private record Routes(List<Peer> plain, List<Peer> near, int nearIndex) {}
 
     final Settings settings;
     final EventLoop loop = new EventLoop(this::onStopped);
@@ -49,7 +58,7 @@ final class Cluster {
 
     private final List<Peer> seeds = new ArrayList<>();
     private final Map<Address, Peer> peers = new HashMap<>();
-    private final Map<Integer, List<Peer>> routes = new HashMap<>();
+    private final Map<Integer, Routes> routes = new HashMap<>();
     /** The calls in progress, and whether each may write. They fail when the client closes. */
     private final Map<CompletableFuture<?>, Boolean> calls = new ConcurrentHashMap<>();
     private boolean isRefreshing;
@@ -104,6 +113,10 @@ final class Cluster {
         if (topology != null && (clusterId != id || !learnt.supersedes(topology))) {
             return clusterId == id;
         }
+        if (topology == null && !settings.rack.isEmpty()
+                && learnt.members.stream().noneMatch(member -> member.rack().equals(settings.rack))) {
+            LOG.log(Level.WARNING, "no node is in the client's rack " + settings.rack);
+        }
         id = clusterId;
         topology = learnt;
         routes.clear();
@@ -129,7 +142,9 @@ final class Cluster {
 
     Aim aimAt(long token, Aim.Preference prefer) {
         int vnode = topology.vnode(token);
-        return Aim.ordered(routes.computeIfAbsent(vnode, this::route), vnode, prefer, hedging);
+        Routes known = routes.computeIfAbsent(vnode, this::routesOf);
+        boolean isNear = prefer.prefersRack() && known.nearIndex < prefer.equal();
+        return Aim.ordered(isNear ? known.near : known.plain, vnode, prefer, hedging);
     }
 
     /** Refreshes the topology if a node has replied with a later epoch. */
@@ -151,7 +166,8 @@ final class Cluster {
         isRefreshWanted = false;
         refreshFrom = null;
         loop.defer(() -> refresh(from, now() + Limits.CONNECT_TIMEOUT, error -> {
-            loop.schedule(now() + Limits.REFRESH_INTERVAL, () -> {
+            // The failed connections of a refresh have asked for the next one already.
+            loop.schedule(now() + (error == null ? Limits.REFRESH_INTERVAL : Limits.RECONNECT_INTERVAL), () -> {
                 isRefreshing = false;
                 if (isRefreshWanted) {
                     refreshSoon(null);
@@ -205,16 +221,27 @@ final class Cluster {
     private void refreshAmong(List<Peer> route, long deadline, Consumer<RondoException> caller) {
         Request<Topology> request =
                 new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 1, (body, at) -> new Topology(body));
-        Race.start(
-                this, request, Aim.ordered(route, 0, new Aim.Preference(0, null, 0), hedging), () -> false, reply -> {
-                    if (reply.error() == null) {
-                        learn(reply.connection().clusterId, reply.value());
-                    } else if (route.remove(reply.peer()) && !route.isEmpty() && now() < deadline && !isClosed) {
-                        refreshAmong(route, deadline, caller);
-                        return;
-                    }
-                    caller.accept(reply.error());
-                });
+        Race.start(this, request, Aim.ordered(route, 0, Aim.Preference.after(null), hedging), () -> false, reply -> {
+            if (reply.error() == null) {
+                learn(reply.connection().clusterId, reply.value());
+            } else if (route.remove(reply.peer()) && !route.isEmpty() && now() < deadline && !isClosed) {
+                refreshAmong(route, deadline, caller);
+                return;
+            }
+            caller.accept(reply.error());
+        });
+    }
+
+    private Routes routesOf(int vnode) {
+        List<Peer> plain = route(vnode);
+        List<Topology.Member> list = topology.preferenceList(vnode).stream().map(topology.members::get).toList();
+        int index = list.stream().map(Topology.Member::rack).toList().indexOf(settings.rack);
+        if (settings.rack.isEmpty() || index < 0 || peerOf(list.get(index)) == null) {
+            return new Routes(plain, plain, 0);
+        }
+        Set<Peer> near = new LinkedHashSet<>(List.of(peerOf(list.get(index))));
+        near.addAll(plain);
+        return new Routes(plain, new ArrayList<>(near), index);
     }
 
     /** Returns the nodes to try for a vnode: its preference list, then other members, then the seeds. */

@@ -66,7 +66,7 @@ final class Health {
     }
 
     private Queue<Long> queue(Opcode opcode) {
-        return opcode == Opcode.GET || opcode == Opcode.PING ? gets : others;
+        return opcode == Opcode.GET || opcode == Opcode.WATCH_GET || opcode == Opcode.PING ? gets : others;
     }
 
     private static long age(Queue<Long> times, long now) {

@@ -11,6 +11,9 @@ package rondo.client;
  * @param isStrict whether only the key's own replicas counted
  */
 public record Receipt(long epoch, long coordinator, int replicas, int required, int answered, boolean isStrict) {
+    /** The receipt of a refusal. */
+    static final Receipt NONE = new Receipt(0, 0, 0, 0, 0, false);
+
     static Receipt decode(Decoder in) throws Decoder.Malformed {
         return new Receipt(in.u64(), in.u32(), in.u8(), in.u8(), in.u8(), (in.u8() & 1) != 0);
     }

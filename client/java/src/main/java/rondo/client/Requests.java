@@ -135,17 +135,15 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
     }
 
     private <T> void attempt(Request<T> request, long token, Peer failedAt, int attempt, CompletableFuture<T> future) {
-        Race.start(
-                cluster, request, cluster.aimAt(token, new Aim.Preference(0, failedAt, 0)), future::isDone, reply -> {
-                    long delay = reply.error() == null || future.isDone()
-                            ? RetryPolicy.NEVER
-                            : cluster.retryDelay(reply.error(), true, attempt, request.deadline());
-                    if (delay == RetryPolicy.NEVER) {
-                        Cluster.complete(future, reply);
-                    } else {
-                        cluster.loop.schedule(
-                                now() + delay, () -> attempt(request, token, reply.peer(), attempt + 1, future));
-                    }
-                });
+        Race.start(cluster, request, cluster.aimAt(token, Aim.Preference.after(failedAt)), future::isDone, reply -> {
+            long delay = reply.error() == null || future.isDone()
+                    ? RetryPolicy.NEVER
+                    : cluster.retryDelay(reply.error(), true, attempt, request.deadline());
+            if (delay == RetryPolicy.NEVER) {
+                Cluster.complete(future, reply);
+            } else {
+                cluster.loop.schedule(now() + delay, () -> attempt(request, token, reply.peer(), attempt + 1, future));
+            }
+        });
     }
 }

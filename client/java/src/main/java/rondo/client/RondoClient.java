@@ -103,6 +103,7 @@ public final class RondoClient implements AutoCloseable {
         private ClientListener listener;
         private Executor callbacks = ForkJoinPool.commonPool();
         private int attempts = Limits.ATTEMPTS_MAX;
+        private String rack = "";
 
         private Builder(String[] texts) {
             check(texts.length > 0, "the client needs the address of at least one node", null);
@@ -166,6 +167,18 @@ public final class RondoClient implements AutoCloseable {
         }
 
         /**
+         * Names the rack in which the program runs. A get then asks a replica in that rack first, unless the replica is
+         * overdue. Writes, registers, listings and watches are routed as without a rack.
+         *
+         * @param name as in the nodes' setting {@code rack}; an empty one has no effect
+         * @return this builder
+         */
+        public Builder rack(String name) {
+            rack = Objects.requireNonNull(name);
+            return this;
+        }
+
+        /**
          * Installs the receiver of the client's metrics.
          *
          * @param receiver must not block
@@ -207,7 +220,8 @@ public final class RondoClient implements AutoCloseable {
          *     login or certificate is refused
          */
         public RondoClient connect() {
-            Cluster cluster = new Cluster(new Cluster.Settings(login, tls, listener, callbacks, attempts), addresses);
+            Cluster.Settings settings = new Cluster.Settings(login, tls, listener, callbacks, attempts, rack);
+            Cluster cluster = new Cluster(settings, addresses);
             RondoClient client = new RondoClient(cluster);
             cluster.loop.thread.start();
             try {
