@@ -38,7 +38,11 @@ class Command:
             clients.pop().close()
         addresses = [address.decode() for address in self.fields["address"]]
         client = rondo.Client(
-            *addresses, user=self.text("user"), password=self.text("password"), ca_file=self.text("ca")
+            *addresses,
+            user=self.text("user"),
+            password=self.text("password"),
+            ca_file=self.text("ca"),
+            rack=self.text("rack"),
         )
         client.ping()
         clients.append(client)
@@ -132,6 +136,8 @@ def serve(number: str, name: str, *words: str) -> None:
             "error",
             [("kind", kinds.get(type(error), error.kind)), ("changed", changed), ("message", error)],
         )
+        if error.retry_after:
+            fields.append(("retry_after", round(error.retry_after * 1000)))
     escaped = [f"{field}={quote(value if isinstance(value, bytes) else str(value))}" for field, value in fields]
     with printing:
         print(number, status, *escaped, flush=True)

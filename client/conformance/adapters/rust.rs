@@ -22,8 +22,8 @@ enum Handle {
     Feed(Box<Feed>),
 }
 
-/// The kind of an error, and whether it may have changed anything.
-struct Failure(&'static str, Changed);
+/// The fields of an error's reply.
+struct Failure(String);
 
 struct Command {
     state: Arc<Mutex<State>>,
@@ -44,8 +44,7 @@ pub fn main() {
             let mut command = Command { state, fields, reply: String::new() };
             match command.run(words[1]).await {
                 Ok(()) => println!("{} ok{}", words[0], command.reply),
-                Err(Failure(kind, Changed::Nothing)) => println!("{} error kind={kind} changed=nothing", words[0]),
-                Err(Failure(kind, Changed::Perhaps)) => println!("{} error kind={kind} changed=perhaps", words[0]),
+                Err(Failure(fields)) => println!("{} error {fields}", words[0]),
             }
         });
     }
@@ -75,7 +74,7 @@ impl Command {
             "add" => {
                 let action = Action::Add(self.number("amount").expect("an amount"));
                 let change = client.change(key, Condition::Always, action, &options).await?;
-                self.add("sum", change.value.filter(|_| change.is_made).ok_or(Failure("conflict", Changed::Nothing))?);
+                self.add("sum", change.value.filter(|_| change.is_made).ok_or(Failure::of("conflict"))?);
             }
             "append" => {
                 let item = self.field("item").expect("an item");
@@ -100,7 +99,7 @@ impl Command {
             "lock" => {
                 let [lease, wait] = ["lease", "wait"].map(|name| self.millis(name).expect("it is given"));
                 let lock = client.lock_within(key, lease, wait, &options).await?;
-                let lock = lock.ok_or(Failure("lock_held", Changed::Nothing))?;
+                let lock = lock.ok_or(Failure::of("lock_held"))?;
                 self.add("fence", lock.fence().to_string());
                 self.keep(Handle::Lock(lock));
             }
@@ -126,6 +125,7 @@ impl Command {
         }
         let addresses = Vec::from_iter(self.all("address").map(|address| address.escape_ascii().to_string()));
         let client = Client::connect_as(login, &addresses).await?;
+        client.set_rack(self.text("rack"));
         self.state().client = Some(client);
         Ok(())
     }
@@ -170,7 +170,7 @@ impl Command {
         while self.reply.is_empty() {
             let outcome = match handle {
                 Handle::Lock(lock) => {
-                    return lock.release().await?.then_some(()).ok_or(Failure("lock_lost", Changed::Nothing));
+                    return lock.release().await?.then_some(()).ok_or(Failure::of("lock_lost"));
                 }
                 Handle::Watch(ref mut watch) => watch.next().await.map(|event| {
                     if let WatchEvent::Key { key, get } = event {
@@ -244,9 +244,20 @@ impl Command {
     }
 }
 
+impl Failure {
+    fn of(kind: &str) -> Failure {
+        Failure(format!("kind={kind} changed=nothing"))
+    }
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure(error.kind(), error.changed())
+        let changed = if error.changed() == Changed::Perhaps { "perhaps" } else { "nothing" };
+        let mut fields = format!("kind={} changed={changed}", error.kind());
+        if let Error::Refused { retry_after: Some(delay), .. } = error {
+            fields += &format!(" retry_after={}", delay.as_millis());
+        }
+        Failure(fields)
     }
 }
 

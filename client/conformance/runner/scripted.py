@@ -15,8 +15,16 @@ from frames import BATCH_REPLY, DATA_REPLY, ERROR, NAMES, frame, golden, text, t
 HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
 VNODE_BITS = 10
 RACKS = "xxyyz"
+REGISTERS = 3
 # The low 32 bits of XXH3-64 of the names n0 to n4.
 NODE_IDS = [0xD91CF0E9, 0xD4B49B94, 0xCCBF4E82, 0xBD1CAC73, 0x777516A1]
+# What follows the first 8 bytes of a refusal that has more than the protocol allows.
+REFUSAL_ENDINGS = {
+    "receipt": struct.pack("<Q16x", 1),
+    "context": struct.pack("<16xII5s", 5, 0, b"quota"),
+    "value": struct.pack("<16xIII5s", 0, 1, 5, b"quota"),
+    "trailer": struct.pack("<24x5s", b"quota"),
+}
 
 
 @dataclass
@@ -38,8 +46,9 @@ class Node:
 
 
 class ScriptedCluster:
-    def __init__(self, nodes: int, shards: int, version: int) -> None:
-        self.shards, self.version, self.epoch = shards, version, 1
+    def __init__(self, nodes: int, shards: int, version: int, replicas: int, policy: int) -> None:
+        self.shards, self.version, self.replicas, self.epoch = shards, version, replicas, 1
+        self.policies = {keyspace: policy for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": REGISTERS}
         self.requests: list[Request] = []
         self.violations: list[str] = []
         # By the name of a request: what happens to the next ones, and to all later ones.
@@ -71,6 +80,11 @@ class ScriptedCluster:
             self.owners = random.Random(2).choices(self.members, k=1 << VNODE_BITS)
             self.epoch += 1
 
+    def create_registers(self, keyspace: str) -> None:
+        with self._lock:
+            self.policies[keyspace] = REGISTERS
+            self.epoch += 1
+
     def release(self) -> None:
         """Sends the held replies, the last one first."""
         with self._lock:
@@ -83,6 +97,12 @@ class ScriptedCluster:
         met = list(dict.fromkeys(self.owners[vnode:] + self.owners[:vnode]))
         first = [node for i, node in enumerate(met) if RACKS[node] not in [RACKS[other] for other in met[:i]]]
         return first + [node for node in met if node not in first]
+
+    def route_of_get(self, keyspace: str, vnode: int, rack: str) -> list[int]:
+        route = self.preference_list(vnode)
+        replicas = [] if self.policies[keyspace] == REGISTERS else route[: self.replicas]
+        near = [node for node in replicas if RACKS[node] == rack][:1]
+        return near + [node for node in route if node not in near]
 
     def clock(self) -> int:
         """The clock is beyond 32 bits, which deadlines drop."""
@@ -130,6 +150,8 @@ class ScriptedCluster:
                 reply = frame(opcode, number, body)
             case ["refuse", code, *delay]:
                 reply = frame(DATA_REPLY, number, struct.pack("<HHI24x", 4, int(code), int(delay[0]) if delay else 0))
+            case ["busy-with", extra]:
+                reply = frame(DATA_REPLY, number, struct.pack("<HHI", 4, 2, 1) + REFUSAL_ENDINGS[extra])
             case ["error", code, ("closing" | "open") as kind]:
                 error = struct.pack("<HHH", int(code), kind == "closing", 8) + b"scripted"
                 reply = frame(ERROR, number if kind == "open" else 0, error)
@@ -208,13 +230,12 @@ class ScriptedCluster:
         return BATCH_REPLY, answers
 
     def _topology(self) -> bytes:
-        policies = {keyspace: 1 for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": 3}
-        out = struct.pack("<QHHH18x", self.epoch, VNODE_BITS, len(self.members), len(policies))
+        out = struct.pack("<QHHH18x", self.epoch, VNODE_BITS, len(self.members), len(self.policies))
         for index in self.members:
             out += struct.pack("<IHH", NODE_IDS[index], self.shards, 1)
             out += text(f"n{index}") + text(RACKS[index]) + text(self.nodes[index].address)
-        for name, policy in sorted(policies.items()):
-            out += bytes([min(3, len(self.members)), 254, 254, 1, policy]) + text(name) + bytes(16)
+        for name, policy in sorted(self.policies.items()):
+            out += bytes([min(self.replicas, len(self.members)), 254, 254, 1, policy]) + text(name) + bytes(16)
         return out + b"".join(struct.pack("<H", self.members.index(owner)) for owner in self.owners)
 
 

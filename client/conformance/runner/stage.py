@@ -23,6 +23,7 @@ class Stage:
         self._adapter, self._real = adapter, real
         self._scripted: ScriptedCluster | None = None
         self._shop: Shop | None = None
+        self._rack = ""
         self._variables = {"scenarios": quote(str(SCENARIOS))}
         self._started: dict[str, Future[Reply]] = {}
 
@@ -61,7 +62,7 @@ class Stage:
             case ["increasing", *numbers]:
                 require(list(map(int, numbers)) == sorted(set(map(int, numbers))), f"they are {numbers}")
             case ["scripted", *settings]:
-                numbers_of = {"nodes": 1, "shards": 1, "version": 3}
+                numbers_of = {"nodes": 1, "shards": 1, "version": 3, "replicas": 3, "policy": 1}
                 numbers_of |= {name: int(value[0]) for name, value in fields_of(settings).items()}
                 self._scripted = ScriptedCluster(**numbers_of)
                 self._name_nodes([node.address for node in self._scripted.nodes])
@@ -69,8 +70,9 @@ class Stage:
                 self._real.ensure_healthy()
                 self._name_nodes([self._real.address(node) for node in range(FOUNDERS)])
                 self._variables["directory"] = quote(str(self._real.path))
-            case ["connect"]:
-                self._step(self._expand("eventually connect $all -> ok").split())
+            case ["connect", *settings]:
+                self._rack = fields_of(settings).get("rack", [b""])[0].decode()
+                self._step(self._expand(f"eventually connect $all {' '.join(settings)} -> ok").split())
             case _ if self._scripted:
                 self._scripted_step(self._scripted, words)
             case _:
@@ -90,6 +92,8 @@ class Stage:
                 nodes.nodes[int(node)].is_hung = verb == "hang"
             case ["leave", node]:
                 nodes.leave(int(node))
+            case ["create", keyspace]:
+                nodes.create_registers(keyspace)
             case ["move", node]:
                 nodes.kill(int(node))
                 nodes.nodes[int(node)] = nodes.listen(int(node))
@@ -97,6 +101,10 @@ class Stage:
                 received = len(self._requests(name))
                 is_enough = count.endswith("+") and received >= int(count[:-1])
                 require(is_enough or str(received) == count, f"the nodes have received {received}")
+            case ["items", count]:
+                batches = [request.body[8 + 8 * request.body[2] :] for request in self._requests("BATCH_PUT")]
+                items = len(self._requests("PUT")) + sum(int.from_bytes(body[:4], "little") for body in batches)
+                require(items == int(count), f"the nodes have received {items} puts")
             case ["sent", name]:
                 opcode, body = golden(name)
                 sent = [without_choices(NAMES[opcode], request.body) for request in self._requests(NAMES[opcode])]
@@ -113,9 +121,14 @@ class Stage:
                 left = (int.from_bytes(request.body[4:8], "little") - request.clock) % 2**32
                 require(int(millis) // 2 < left <= int(millis) + 1, f"the deadline was {left} ms ahead")
             case ["routes", *settings]:
-                is_retry = "retry" in settings
+                name, is_retry = "GET" if "get" in settings else "PUT", "retry" in settings
                 for keyspace, key, token in token_vectors():
-                    eventually(partial(self._check_route, keyspace, key, token >> 128 - VNODE_BITS, is_retry))
+                    eventually(partial(self._check_route, name, keyspace, key, token >> 128 - VNODE_BITS, is_retry))
+            case ["only", node, *command]:
+                before = len(nodes.requests)
+                self._compare(self._call(command), ["ok"])
+                asked = {request.node for request in nodes.requests[before:]}
+                require(asked == {int(node)}, f"the requests went to the nodes {asked}")
             case ["spread", name, *command]:
                 for number in range(20):
                     self._step([name, f"key=spread-{number}", *command, "->", "ok"])
@@ -150,12 +163,15 @@ class Stage:
             case _:
                 raise Failure("unknown step")
 
-    def _check_route(self, keyspace: str, key: bytes, vnode: int, is_retry: bool) -> None:
-        nodes, before = self._nodes(), len(self._requests("PUT"))
-        nodes.next["PUT"] = [["refuse", "14"]] * is_retry
-        self._compare(self._call(["put", f"keyspace={keyspace}", f"key={quote(key, safe='')}", "value="]), ["ok"])
-        arrivals = [(request.node, request.shard) for request in self._requests("PUT")[before:]]
-        expected = [(node, vnode % nodes.shards) for node in nodes.preference_list(vnode)[: 1 + is_retry]]
+    def _check_route(self, name: str, keyspace: str, key: bytes, vnode: int, is_retry: bool) -> None:
+        nodes, before = self._nodes(), len(self._requests(name))
+        nodes.next[name] = [["refuse", "14"]] * is_retry
+        self._compare(
+            self._call([name.lower(), f"keyspace={keyspace}", f"key={quote(key, safe='')}", "value="]), ["ok"]
+        )
+        arrivals = [(request.node, request.shard) for request in self._requests(name)[before:]]
+        route = nodes.route_of_get(keyspace, vnode, self._rack) if name == "GET" else nodes.preference_list(vnode)
+        expected = [(node, vnode % nodes.shards) for node in route if not nodes.nodes[node].is_hung][: 1 + is_retry]
         require(arrivals == expected, f"{keyspace}/{key[:20]!r} went to (node, shard) {arrivals}, not {expected}")
 
     def _start(self, command: list[str]) -> Future[Reply]:

@@ -46,6 +46,9 @@ func main() {
 				if errors.Is(err, rondo.ErrOutcomeUnknown) {
 					out.Set("changed", "perhaps")
 				}
+				if delay := err.(*rondo.Error).RetryAfter; delay > 0 {
+					out.Set("retry_after", fmt.Sprint(delay.Milliseconds()))
+				}
 			}
 			fmt.Println(words[0], status, strings.NewReplacer("&", " ", "+", "%20").Replace(out.Encode()))
 		}()
@@ -126,6 +129,7 @@ func run(command string, in, out fields) error {
 
 func connect(in fields) error {
 	options := []rondo.ClientOption{rondo.WithLogger(slog.New(slog.NewTextHandler(io.Discard, nil)))}
+	options = append(options, rondo.WithRack(in.Get("rack")))
 	if in.Has("user") {
 		options = append(options, rondo.WithLogin(in.Get("user"), in.Get("password")))
 	}

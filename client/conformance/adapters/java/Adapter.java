@@ -56,6 +56,9 @@ public final class Adapter {
         } catch (RondoException error) {
             add("kind", error.kind().label());
             add("changed", error.isOutcomeUnknown() ? "perhaps" : "nothing");
+            if (!error.retryAfter().isZero()) {
+                add("retry_after", error.retryAfter().toMillis());
+            }
             add("message", error.getMessage());
             return "error" + out;
         }
@@ -102,7 +105,7 @@ public final class Adapter {
         if (client != null) {
             client.close();
         }
-        RondoClient.Builder builder = RondoClient.builder(in.get("address").toArray(String[]::new));
+        RondoClient.Builder builder = RondoClient.builder(in.get("address").toArray(String[]::new)).rack(field("rack"));
         builder = has("user") ? builder.login(field("user"), field("password")) : builder;
         client = (has("ca") ? builder.caFile(Path.of(field("ca"))) : builder).connect();
     }
