@@ -10,11 +10,13 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use crate::released::{released, unpack_program};
 use crate::support::python::python_with;
 use crate::support::{REGISTERS, TestCluster, skip};
 
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/client");
 const GO_MODULE: &str = "rondo.example/rondo.git/client/go";
+const DEBIAN_MAVEN: &str = "/usr/share/maven-repo";
 /// The output of the program in each README.
 const README_OUTPUT: &str = "ada\ninvoice is 1\n";
 /// Set in the child process that is the adapter of the Rust client.
@@ -49,9 +51,26 @@ fn artifact(ending: &str) -> Option<PathBuf> {
 }
 
 /// Runs the conformance suite with the adapter that `adapter` starts.
-fn conform(adapter: &mut Command) {
+fn conform(adapter: &Command) {
+    play(adapter, Path::new(env!("CARGO_BIN_EXE_rondo")), "");
+}
+
+/// Runs the cart, the lock and the watch beside a killed and a hung node of version 0.2.0.
+fn survive_failures_of_released_nodes(adapter: &Command) {
+    let Some(folder) = released("a295e246") else { return };
+    let directory = TempDir::new().expect("a directory");
+    play(adapter, &unpack_program(&folder, directory.path()), "survive a killed node and a hung one");
+}
+
+/// Runs the scenarios whose title contains `only`, with nodes of the program `rondo`.
+fn play(adapter: &Command, rondo: &Path, only: &str) {
     let Some(mut runner) = python_with("tomllib") else { return }; // Python 3.11
-    runner.arg("-B").arg(format!("{CLIENTS}/conformance/runner")).args(["--rondo", env!("CARGO_BIN_EXE_rondo"), "--"]);
+    runner
+        .arg("-B")
+        .arg(format!("{CLIENTS}/conformance/runner"))
+        .arg("--rondo")
+        .arg(rondo)
+        .args(["--only", only, "--"]);
     runner.envs(adapter.get_envs().filter_map(|(name, value)| Some((name, value?))));
     succeed(runner.arg(adapter.get_program()).args(adapter.get_args()));
 }
@@ -70,6 +89,35 @@ fn go(directory: impl AsRef<Path>, arguments: &[&str]) -> Command {
     go.args(arguments).current_dir(directory).envs([("GOPROXY", "off"), ("GOTOOLCHAIN", "local")]);
     go.env("GOFLAGS", "-buildvcs=false -modcacherw");
     go
+}
+
+/// A Go program outside the checkout, which takes the module from a git repository as the README says.
+struct GoProgram(TempDir);
+
+impl GoProgram {
+    fn new(write_main: impl FnOnce(&Path)) -> GoProgram {
+        let program = GoProgram(TempDir::new().expect("a directory"));
+        let [repository, sources, settings] = ["git", "program", "gitconfig"].map(|name| program.0.path().join(name));
+        [&repository.join("client"), &sources].map(fs::create_dir_all).into_iter().for_each(|made| made.expect("made"));
+        succeed(Command::new("cp").arg("-r").arg(format!("{CLIENTS}/go")).arg(repository.join("client")));
+        let only_files = "[protocol]\nallow = never\n[protocol \"file\"]\nallow = always\n";
+        let rewrite = format!("[url \"file://{}\"]\ninsteadOf = https://rondo.example/rondo\n", repository.display());
+        fs::write(&settings, rewrite + only_files).expect("written");
+        let commit = "git init -q && git add . && git -c user.name=test -c user.email=t@rondo.example commit -qm all";
+        succeed(Command::new("sh").args(["-c", commit]).current_dir(repository).env("GIT_CONFIG_GLOBAL", &settings));
+        write_main(&sources.join("main.go"));
+        succeed(&mut program.go(&["mod", "init", "shop"]));
+        succeed(&mut program.go(&["mod", "edit", &format!("-require={GO_MODULE}@HEAD")]));
+        succeed(&mut program.go(&["mod", "tidy"]));
+        program
+    }
+
+    fn go(&self, arguments: &[&str]) -> Command {
+        let [sources, settings, modules] = ["program", "gitconfig", "modules"].map(|name| self.0.path().join(name));
+        let mut go = go(sources, arguments);
+        go.env("GOPRIVATE", "rondo.example").env("GIT_CONFIG_GLOBAL", settings).env("GOMODCACHE", modules);
+        go
+    }
 }
 
 fn java(class_path: impl AsRef<OsStr>) -> Command {
@@ -109,15 +157,18 @@ fn the_python_client_conforms() {
 }
 
 #[test]
-#[ignore = "second tier: needs Go"]
-fn the_go_client_conforms_without_data_races() {
-    if !has_tools(&["go version", "gcc --version"]) {
+#[ignore = "second tier: needs Go and git"]
+fn the_go_module_from_a_git_repository_conforms_without_data_races() {
+    if !has_tools(&["go version", "git --version", "gcc --version"]) {
         return;
     }
-    let directory = TempDir::new().expect("a directory");
-    let mut build = go(format!("{CLIENTS}/conformance/adapters/go"), &["build", "-race", "-o"]);
-    succeed(build.arg(directory.path().join("adapter")).envs([("CGO_ENABLED", "1"), ("CC", "gcc")]));
-    conform(&mut Command::new(directory.path().join("adapter")));
+    let program = GoProgram::new(|file| {
+        fs::copy(format!("{CLIENTS}/conformance/adapters/go/main.go"), file).expect("copied");
+    });
+    succeed(program.go(&["build", "-race", "-o", "../adapter"]).envs([("CGO_ENABLED", "1"), ("CC", "gcc")]));
+    let adapter = Command::new(program.0.path().join("adapter"));
+    conform(&adapter);
+    survive_failures_of_released_nodes(&adapter);
 }
 
 #[test]
@@ -141,24 +192,8 @@ fn the_go_readme_works_with_the_module_from_a_git_repository() {
         return;
     }
     let cluster = TestCluster::start_with(1, 1, REGISTERS);
-    let [repository, program, modules] = ["git", "program", "modules"].map(|name| cluster.directory.path().join(name));
-    [&repository.join("client"), &program].map(fs::create_dir_all).into_iter().for_each(|made| made.expect("made"));
-    succeed(Command::new("cp").arg("-r").arg(format!("{CLIENTS}/go")).arg(repository.join("client")));
-    let commit = "git init -q && git add . && git -c user.name=test -c user.email=test@rondo.example commit -qm all";
-    let settings = cluster.directory.path().join("gitconfig");
-    let only_files = "[protocol]\nallow = never\n[protocol \"file\"]\nallow = always\n";
-    let rewrite = format!("[url \"file://{}\"]\ninsteadOf = https://rondo.example/rondo\n", repository.display());
-    fs::write(&settings, rewrite + only_files).expect("written");
-    succeed(Command::new("sh").args(["-c", commit]).current_dir(repository).env("GIT_CONFIG_GLOBAL", &settings));
-    write_readme_program("go", &cluster, &program.join("main.go"));
-    let run = |arguments: &[&str]| {
-        let mut go = go(&program, arguments);
-        succeed(go.env("GOPRIVATE", "rondo.example").env("GIT_CONFIG_GLOBAL", &settings).env("GOMODCACHE", &modules))
-    };
-    run(&["mod", "init", "shop"]);
-    run(&["mod", "edit", &format!("-require={GO_MODULE}@HEAD")]);
-    run(&["mod", "tidy"]);
-    assert_eq!(run(&["run", "."]), README_OUTPUT);
+    let program = GoProgram::new(|file| write_readme_program("go", &cluster, file));
+    assert_eq!(succeed(&mut program.go(&["run", "."])), README_OUTPUT);
 }
 
 #[test]
@@ -183,6 +218,26 @@ fn the_jar_conforms_and_passes_its_tests_and_its_readme() {
     succeed(java(&class_path).args(["rondo.client.AllTests", golden, &cluster.addresses()[0]]));
     drop(cluster);
     conform(java(&class_path).arg("Adapter"));
+    survive_failures_of_released_nodes(java(&class_path).arg("Adapter"));
+}
+
+#[test]
+#[ignore = "second tier: needs Maven with Debian's plugins"]
+fn maven_builds_the_module_from_the_pom() {
+    if !has_tools(&["command -v mvn", &format!("ls {DEBIAN_MAVEN}/org/apache/maven/plugins/maven-jar-plugin")]) {
+        return;
+    }
+    let directory = TempDir::new().expect("a directory");
+    let [project, repository] = ["java", "repository"].map(|name| directory.path().join(name));
+    succeed(Command::new("cp").arg("-r").arg(format!("{CLIENTS}/java")).arg(&project));
+    // Maven may write to its repository, so it gets one that has links to Debian's files.
+    succeed(Command::new("cp").args(["-rsL", DEBIAN_MAVEN]).arg(&repository));
+    let mut maven = Command::new("mvn");
+    maven.args(["--offline", "--batch-mode", "package"]).arg(format!("-Dmaven.repo.local={}", repository.display()));
+    succeed(maven.current_dir(&project).env("MAVEN_OPTS", QUICK_JVM.join(" ")));
+    let mut describe = java("");
+    describe.arg("--module-path").arg(project.join(format!("target/rondo-client-{}.jar", env!("CARGO_PKG_VERSION"))));
+    assert!(succeed(describe.args(["--describe-module", "rondo.client"])).contains("exports rondo.client"));
 }
 
 #[test]

@@ -32,7 +32,7 @@ const BASE_PORT: u16 = 9400;
 static PORTS: Mutex<()> = Mutex::new(());
 
 /// The directory of the release. Prints a skip and returns `None` if it is missing.
-fn released(commit: &str) -> Option<PathBuf> {
+pub fn released(commit: &str) -> Option<PathBuf> {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/released");
     let folder = std::env::var_os("RONDO_RELEASED").map_or_else(beside, PathBuf::from).join(commit);
     if !folder.join("rondo.xz").is_file() {
@@ -49,7 +49,7 @@ fn sh(command: &str, arguments: &[&Path]) {
 }
 
 /// The released program, ready to run.
-fn unpack_program(folder: &Path, to: &Path) -> PathBuf {
+pub fn unpack_program(folder: &Path, to: &Path) -> PathBuf {
     let program = to.join("released-rondo");
     sh("xz -dc \"$1\" > \"$2\"; chmod +x \"$2\"", &[&folder.join("rondo.xz"), &program]);
     program
