@@ -7,6 +7,7 @@
 
 mod beside;
 mod big;
+mod clients;
 pub mod exercise;
 mod generator;
 mod harness;
@@ -71,6 +72,9 @@ pub struct BenchOptions {
     /// `--only slo`, it gets the same load of all keys.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
+    /// With `--only clients`: the class path of Jedis and its dependencies. Debian has no Redis client for Java.
+    #[arg(long, value_name = "CLASSPATH", requires = "only")]
+    jedis: Option<String>,
     #[command(flatten)]
     harness: harness::HarnessOptions,
     #[command(flatten)]
@@ -94,6 +98,9 @@ enum Part {
     Registers,
     /// The Python client compared with redis-py, both from the `python3` in `PATH`. Not part of the default run.
     Python,
+    /// The Go and Java clients compared with Debian's redigo and go-redis, and with `--jedis`. Takes `--rondo`. Not
+    /// part of the default run.
+    Clients,
     /// `rondo import` and `rondo export` compared with `rondo-loadgen load`. Not part of the default run.
     Transfer,
     /// The delay of events compared with etcd, idle watches, and the rate of a feed. Not part of the default run.
@@ -127,7 +134,8 @@ impl BenchOptions {
 
 /// Builds the optimised binaries, runs every case, prints the report.
 pub fn run(options: &BenchOptions) -> Result<(), String> {
-    let has_programs = matches!(options.only, Some(Part::Big | Part::Slo)) && options.harness.rondo.is_some();
+    let has_programs =
+        matches!(options.only, Some(Part::Big | Part::Slo | Part::Clients)) && options.harness.rondo.is_some();
     if !options.as_built && !has_programs {
         if matches!(options.only, Some(Part::Slo)) { build_release() } else { build() }?;
     }
@@ -145,6 +153,7 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
         Some(Part::Idle) => idle::measure(options, report),
         Some(Part::Registers) => registers::measure(options, report),
         Some(Part::Python) => python::measure(options, report),
+        Some(Part::Clients) => clients::measure(options, report),
         Some(Part::Transfer) => transfer::measure(options, report),
         Some(Part::Watch) => watch::measure(options, report),
         Some(Part::Shards) => shards::measure(options, report),
