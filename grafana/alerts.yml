@@ -1,5 +1,5 @@
 # Alerts with `severity: page` need immediate attention; those with `severity: ticket` can wait up to a day. `runbook`
-# names the section of docs/operations.md that explains what to do. alerts.test.yml tests when each alert fires.
+# names the section of docs/alerts.md that explains what to do. alerts.test.yml tests when each alert fires.
 #
 # The rules work with any job name and with scrape intervals of up to a minute, as is common in Kubernetes. The labels
 # `job` and, if present, `namespace` identify a cluster.
@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the error budget is burning fast ({{ $labels.slo }})"
           description: "The budget for {{ $labels.slo }} is burning at {{ $value | humanize }} times the sustainable rate."
-          runbook: docs/operations.md#the-budget-burns
+          runbook: docs/alerts.md#the-budget-burns
 
       - alert: RondoBudgetBurnsSlowly
         expr: rondo:budget_burn:3d > 1 and rondo:budget_burn:6h > 1
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the error budget will run out early ({{ $labels.slo }})"
           description: "Over the last three days the budget burned at {{ $value | humanize }} times the sustainable rate."
-          runbook: docs/operations.md#the-budget-burns
+          runbook: docs/alerts.md#the-budget-burns
 
       - alert: RondoNoQuorum
         expr: max by (job, namespace) (rondo_vnodes_below_quorum) > 0 or max by (job, namespace) (rondo_trouble{trouble="no-quorum"}) > 0
@@ -63,7 +63,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: some keys have no quorum"
           description: "Fewer than a majority of their replicas respond, so these keys are unavailable. rondo status shows the cause."
-          runbook: docs/operations.md#no-quorum
+          runbook: docs/alerts.md#no-quorum
 
       - alert: RondoQuorumFailures
         expr: sum by (job, namespace, instance) (increase(rondo_quorum_failures_total[5m])) > 0
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: requests fail to reach the required number of replicas"
           description: "{{ $value | humanize }} requests failed in the last five minutes."
-          runbook: docs/operations.md#no-quorum
+          runbook: docs/alerts.md#no-quorum
 
       # A target counts as a node if its job name indicates it, or if it was a node within the last day. A node that is
       # not a scrape target, such as an unscheduled pod, is detected through the metrics of its peers.
@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: "{{ or $labels.instance $labels.peer }} is down or not ready"
           description: "For two minutes the node's admin port has not responded, the node has not been ready, or no other node has reached it. The other nodes continue without it."
-          runbook: docs/operations.md#a-node-is-down
+          runbook: docs/alerts.md#a-node-is-down
 
       - alert: RondoCoreStalled
         expr: max_over_time(rondo_shard_silence_seconds[5m]) > 1
@@ -97,7 +97,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: core {{ $labels.shard }} is stalled or stalled recently"
           description: "The core did not run for {{ $value | humanizeDuration }}; other replicas had to serve its keys."
-          runbook: docs/operations.md#a-core-stands-still
+          runbook: docs/alerts.md#a-core-stands-still
 
       - alert: RondoNotWhole
         expr: rondo_in_sync == 0 or sum by (job, namespace, instance) (rondo_wounds) > 0
@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has been out of sync for 30 minutes"
           description: "The node is not in sync with the other replicas, or has lost data that repair has not restored."
-          runbook: docs/operations.md#a-node-does-not-become-whole
+          runbook: docs/alerts.md#a-node-does-not-become-whole
 
       - alert: RondoHintsGrow
         expr: >-
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: hint storage is full or will be full soon"
           description: "Hints for an unreachable node will exceed hint-mib within a day, or are already being refused."
-          runbook: docs/operations.md#hints-grow
+          runbook: docs/alerts.md#hints-grow
 
       - alert: RondoSweepBlocked
         expr: max by (job, namespace, node) (rondo_sweep_blocked_seconds) > 24 * 3600
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} has blocked tombstone purging for a day"
           description: "The node is unreachable or has not finished repair. Until it is in sync, the disk space of deleted keys is not reclaimed."
-          runbook: docs/operations.md#deleted-keys-stay
+          runbook: docs/alerts.md#deleted-keys-stay
 
       - alert: RondoDiskFills
         expr: predict_linear(rondo_disk_free_bytes[6h], 24 * 3600) < 0 or rondo_disk_free_bytes < 2 * 1024 ^ 3
@@ -135,7 +135,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} will be full soon"
           description: "Less than 2 GiB is free, or the free space will run out within a day."
-          runbook: docs/operations.md#a-disk-fills
+          runbook: docs/alerts.md#a-disk-fills
 
       - alert: RondoCompactionBacklog
         expr: rondo_trouble{trouble="merge-backlog"} == 1
@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: compaction is far behind"
           description: "More than 48 files may hold one key, and writes are throttled."
-          runbook: docs/operations.md#compaction-is-behind
+          runbook: docs/alerts.md#compaction-is-behind
 
       - alert: RondoDiskRefusesWrites
         expr: rondo_disk_condition{condition!="writable"} == 1
@@ -153,7 +153,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} refuses writes"
           description: "The disk is {{ $labels.condition }}."
-          runbook: docs/operations.md#a-disk-fills
+          runbook: docs/alerts.md#a-disk-fills
 
       - alert: RondoClockSkew
         expr: abs(rondo_clock_ahead_seconds) > 0.25
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: clock skew detected"
           description: "The clock differs from the other nodes' clocks by {{ $value | humanizeDuration }}; beyond half a second the node refuses writes."
-          runbook: docs/operations.md#a-clock-is-off
+          runbook: docs/alerts.md#a-clock-is-off
 
       - alert: RondoCertificateExpires
         expr: (rondo_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
@@ -171,7 +171,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the certificate in tls-cert expires soon"
           description: "The certificate expires in {{ $value | humanizeDuration }}; after that no client can connect over TLS."
-          runbook: docs/operations.md#a-certificate-expires
+          runbook: docs/alerts.md#a-certificate-expires
 
       - alert: RondoBackupOverdue
         expr: time() - max by (job, namespace) (rondo_backup_overdue_timestamp_seconds > 0) > 0
@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: backups are overdue"
           description: "Two scheduled backups in a row failed or were incomplete. rondo backup schedule shows why."
-          runbook: docs/operations.md#backups-are-overdue
+          runbook: docs/alerts.md#backups-are-overdue
 
       # Catch-all for problems without an alert of their own, including those that later versions add.
       - alert: RondoTrouble
@@ -190,4 +190,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.trouble }}"
           description: "rondo status explains the problem and what to do."
-          runbook: docs/operations.md#another-trouble
+          runbook: docs/alerts.md#another-trouble

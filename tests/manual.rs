@@ -1,4 +1,4 @@
-//! Runs the commands of `secure.md`, `operations.md` and `recover.md` as they are written there.
+//! Runs the commands of the operator's pages as they are written there.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,13 @@ use crate::support::s3::S3Server;
 use crate::support::shell::{Shell, first_word};
 use crate::support::{REGISTERS, TestCluster, rondo};
 
-const PAGES: [&str; 3] =
-    [include_str!("../docs/secure.md"), include_str!("../docs/operations.md"), include_str!("../docs/recover.md")];
+const PAGES: [&str; 5] = [
+    include_str!("../docs/secure.md"),
+    include_str!("../docs/operations.md"),
+    include_str!("../docs/backups.md"),
+    include_str!("../docs/alerts.md"),
+    include_str!("../docs/recover.md"),
+];
 
 /// These act on the machine or on a container. The tests start and restart the nodes in their place.
 const OUTSIDE: [&str; 6] = ["docker ", "kubectl ", "systemctl ", "sudo install ", "sudo chown ", "rondo serve "];

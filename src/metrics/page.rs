@@ -64,7 +64,9 @@ mod tests {
             series.map(family).filter(|family| !known.contains(&family.as_str())).collect::<Vec<_>>()
         };
         assert_eq!(unknown("`rondo_in_synk`, rate(rondo_request_latency_seconds_bucket[5m])"), ["rondo_in_synk"]);
-        for name in ["install.md", "operations.md", "recover.md", "reference.md", "metrics.md"] {
+        for name in
+            ["install.md", "operations.md", "backups.md", "alerts.md", "recover.md", "reference.md", "metrics.md"]
+        {
             assert_eq!(unknown(&document(name)), [""; 0], "{name}");
         }
     }

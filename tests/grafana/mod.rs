@@ -132,8 +132,7 @@ fn all_after<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> 
 
 #[test]
 fn every_alert_is_tested_both_ways_and_leads_to_a_paragraph_that_says_what_to_do() {
-    let (alerts, tests, operations) =
-        (read("grafana/alerts.yml"), read("grafana/alerts.test.yml"), read("docs/operations.md"));
+    let (alerts, tests, page) = (read("grafana/alerts.yml"), read("grafana/alerts.test.yml"), read("docs/alerts.md"));
     let names: Vec<&str> = all_after(&alerts, "- alert: ").collect();
     assert!(!names.is_empty());
     for name in &names {
@@ -147,8 +146,8 @@ fn every_alert_is_tested_both_ways_and_leads_to_a_paragraph_that_says_what_to_do
     assert!(asked.len() > 10 && asked.is_subset(&series(healthy)), "the healthy cluster lacks some of {asked:?}");
 
     let anchor = |heading: &str| heading.to_lowercase().replace(' ', "-");
-    let anchors: Vec<String> = all_after(&operations, "### ").map(anchor).collect();
-    let runbooks: Vec<&str> = all_after(&alerts, "runbook: docs/operations.md#").collect();
+    let anchors: Vec<String> = all_after(&page, "### ").map(anchor).collect();
+    let runbooks: Vec<&str> = all_after(&alerts, "runbook: docs/alerts.md#").collect();
     assert_eq!(runbooks.len(), names.len(), "each alert has a runbook");
     for runbook in runbooks {
         assert!(anchors.iter().any(|anchor| anchor == runbook), "{runbook} leads nowhere");
