@@ -17,13 +17,14 @@ use std::path::{Path, PathBuf};
 use rondo_protocol::ring::{VNode, shard_of};
 use rondo_storage::scrub::missing_files;
 use rondo_storage::{Identity, Keyring, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::admin_port::find;
 use super::cluster_key::ClusterKeyFlag;
 use super::files::{set_aside_in, shard_path};
 use super::text::parse_address;
-use super::{Exit, Failure, Fields, Outcome, show};
+use super::{Exit, Failure, Outcome, show};
 use crate::cli::http_client::AdminAddress;
 use crate::jobs::unix_millis;
 
@@ -105,6 +106,27 @@ impl Place {
     }
 }
 
+/// The lost data of one shard of a data directory.
+#[derive(Serialize)]
+struct ShardDamage {
+    shard: u16,
+    wounds: Vec<ListedWound>,
+    /// A loss that is not recorded yet, or the reason why the wounds cannot be read.
+    problem: Option<String>,
+}
+
+#[derive(Serialize)]
+struct ListedWound {
+    from: String,
+    to: String,
+    upto: u64,
+    keys: Option<u64>,
+    cause: &'static str,
+    what: String,
+    found_at_unix: u64,
+    vnodes: Vec<u16>,
+}
+
 /// Runs `rondo damage`.
 pub(crate) fn run(command: DamageCommand) -> Outcome {
     match command {
@@ -148,7 +170,7 @@ fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
     directory.close_as_found(false)?;
     accepted?;
     show(json, &json!({ "data": data.display().to_string(), "accepted": &shards }), |out| {
-        let count = shards.iter().flat_map(|shard| shard.list("wounds")).count();
+        let count = shards.iter().flat_map(|shard| &shard.wounds).count();
         writeln!(
             out,
             "accepted the data loss in {count} damaged key ranges: their keys return the remaining data, or are absent \
@@ -179,9 +201,8 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
     if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "cancelled: no loss was accepted")) }
 }
 
-/// Returns one JSON object per shard, with the token ranges in which the shard has lost data. If those cannot be read,
-/// the object holds the error instead. Changes nothing on disk.
-fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> {
+/// Returns the token ranges in which each shard has lost data. Changes nothing on disk.
+fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<ShardDamage> {
     let read = |shard| {
         let path = shard_path(data, identity, shard);
         // Check that the shard's directory exists, because `StdDisk::open` would create a missing one.
@@ -190,7 +211,7 @@ fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> 
         }
         let disk = StdDisk::open(path, keyring).map_err(|error| error.to_string())?;
         let wounds = run_ready(Wounds::read(&disk)).map_err(|error| error.to_string())?;
-        Ok(wounds.iter().map(|wound| wound_json(wound, shard, identity)).collect::<Vec<_>>())
+        Ok(wounds.iter().map(|wound| listed_wound(wound, shard, identity)).collect::<Vec<_>>())
     };
     let unrecorded = |shard| match missing_files(&shard_path(data, identity, shard), keyring).as_deref() {
         Ok([]) => None,
@@ -198,43 +219,46 @@ fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> 
         Err(error) => Some(error.to_string()),
     };
     let describe = |shard| match read(shard) {
-        Ok(wounds) => json!({ "shard": shard, "wounds": wounds, "problem": unrecorded(shard) }),
-        Err(problem) => json!({ "shard": shard, "wounds": [], "problem": problem }),
+        Ok(wounds) => ShardDamage { shard, wounds, problem: unrecorded(shard) },
+        Err(problem) => ShardDamage { shard, wounds: Vec::new(), problem: Some(problem) },
     };
     (0..identity.shards).map(describe).collect()
 }
 
-fn wound_json(wound: &Wound, shard: u16, identity: &Identity) -> Value {
+fn listed_wound(wound: &Wound, shard: u16, identity: &Identity) -> ListedWound {
     let vnode = |token: u128| (token >> (128 - u32::from(identity.vnode_bits))) as u16;
     let shards = identity.shards.try_into().expect("no directory has 0 shards");
     let touched = vnode(wound.from)..=vnode(wound.to);
-    json!({
-        "from": format!("{:032x}", wound.from), "to": format!("{:032x}", wound.to), "upto": wound.upto.0,
-        "keys": wound.keys, "cause": wound.cause.name(), "what": wound.what, "found_at_unix": wound.found_at_unix,
-        "vnodes": touched.filter(|&vnode| shard_of(VNode(vnode), shards).0 == shard).collect::<Vec<_>>(),
-    })
+    ListedWound {
+        from: format!("{:032x}", wound.from),
+        to: format!("{:032x}", wound.to),
+        upto: wound.upto.0,
+        keys: wound.keys,
+        cause: wound.cause.name(),
+        what: wound.what.clone(),
+        found_at_unix: wound.found_at_unix,
+        vnodes: touched.filter(|&vnode| shard_of(VNode(vnode), shards).0 == shard).collect(),
+    }
 }
 
-fn is_whole(shards: &[Value]) -> bool {
-    shards.iter().all(|shard| shard["problem"].is_null() && shard.list("wounds").is_empty())
+fn is_whole(shards: &[ShardDamage]) -> bool {
+    shards.iter().all(|shard| shard.problem.is_none() && shard.wounds.is_empty())
 }
 
-fn describe(out: &mut dyn Write, shards: &[Value]) -> std::io::Result<()> {
-    for shard in shards {
-        let number = &shard["shard"];
-        if let Some(problem) = shard["problem"].as_str() {
-            writeln!(out, "shard {number}: {problem}")?;
+fn describe(out: &mut dyn Write, shards: &[ShardDamage]) -> std::io::Result<()> {
+    for ShardDamage { shard, wounds, problem } in shards {
+        if let Some(problem) = problem {
+            writeln!(out, "shard {shard}: {problem}")?;
         }
-        for wound in shard.list("wounds") {
-            let keys = wound["keys"].as_u64().map_or("an unknown number of".to_owned(), |keys| keys.to_string());
-            let place = match wound.list("vnodes") {
+        for ListedWound { from, to, keys, cause, what, found_at_unix, vnodes, .. } in wounds {
+            let keys = keys.map_or("an unknown number of".to_owned(), |keys| keys.to_string());
+            let place = match vnodes.as_slice() {
                 [] => "no vnode of this shard".to_owned(),
                 [one] => format!("vnode {one}"),
-                vnodes @ [first, .., last] => format!("{} vnodes from {first} to {last}", vnodes.len()),
+                [first, .., last] => format!("{} vnodes from {first} to {last}", vnodes.len()),
             };
-            let [from, to, cause, what] = ["from", "to", "cause", "what"].map(|field| wound.text(field));
-            writeln!(out, "shard {number}: {keys} keys of {place}, tokens {from} to {to}")?;
-            writeln!(out, "    {cause}, found at {}: {what}", wound["found_at_unix"])?;
+            writeln!(out, "shard {shard}: {keys} keys of {place}, tokens {from} to {to}")?;
+            writeln!(out, "    {cause}, found at {found_at_unix}: {what}")?;
         }
     }
     Ok(())

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use rondo_storage::{Identity, STORE_DIR, disk_bytes};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use super::files::shard_path;
 use super::{Outcome, output};
@@ -32,7 +33,7 @@ pub(super) fn show(data: &Path, is_json: bool) -> Outcome {
     let identity = Identity::read(data)?;
     let Identity { node_name, incarnation, engine, layout, .. } = &identity;
     let sizes_of = |shard| sizes_of(&shard_path(data, &identity, shard), shard);
-    let shards: Vec<Value> = (0..identity.shards).map(sizes_of).collect();
+    let shards: Vec<ShardSizes> = (0..identity.shards).map(sizes_of).collect();
     let object = json!({
         "data": data.display().to_string(), "node": node_name, "cluster_id": format!("{:016x}", identity.cluster_id),
         "incarnation": incarnation, "is_clean": identity.is_clean, "engine": engine.name(), "layout": layout,
@@ -42,16 +43,23 @@ pub(super) fn show(data: &Path, is_json: bool) -> Outcome {
         let left = if identity.is_clean { "shut down cleanly" } else { "in use, or not shut down cleanly" };
         writeln!(out, "node {node_name} (incarnation {incarnation}), {left}")?;
         writeln!(out, "engine {engine}, {} shards, layout {layout}", identity.shards)?;
-        for shard in &shards {
-            let (number, store, log) = (&shard["shard"], &shard["store_bytes"], &shard["log_bytes"]);
-            writeln!(out, "shard {number}: store {store} bytes, log {log} bytes on disk")?;
+        for ShardSizes { shard, store_bytes, log_bytes, .. } in &shards {
+            writeln!(out, "shard {shard}: store {store_bytes} bytes, log {log_bytes} bytes on disk")?;
         }
         Ok(())
     })
 }
 
 /// The disk usage of a shard.
-fn sizes_of(path: &Path, shard: u16) -> Value {
+#[derive(Serialize)]
+struct ShardSizes {
+    shard: u16,
+    store_bytes: u64,
+    log_bytes: u64,
+    disk_bytes: u64,
+}
+
+fn sizes_of(path: &Path, shard: u16) -> ShardSizes {
     let [store_bytes, log_bytes] = [STORE_DIR, "wal"].map(|name| disk_bytes(&path.join(name)));
-    json!({ "shard": shard, "store_bytes": store_bytes, "log_bytes": log_bytes, "disk_bytes": disk_bytes(path) })
+    ShardSizes { shard, store_bytes, log_bytes, disk_bytes: disk_bytes(path) }
 }
