@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod admin_api;
 mod artifacts;
 mod backup;
 mod backup_faults;
@@ -44,7 +45,6 @@ mod redis;
 mod redis_differential;
 mod redis_programs;
 mod redis_suites;
-mod reference;
 mod registers;
 mod released;
 mod rest;

@@ -4,6 +4,7 @@
 //! The released programs and data are stored beside the repository, in `../shared/released`, or in `RONDO_RELEASED`.
 //! Without them these tests are skipped.
 
+mod admin_api;
 mod closed;
 mod lock;
 mod store;
