@@ -7,7 +7,8 @@ use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 use rondo_storage::catalogue::KeyspaceCount;
-use serde_json::{Value, json};
+
+use crate::admin_api::keyspaces::KeyspaceSize;
 
 /// Counts the keys and bytes of `keyspace` that this node stores, over all its shards.
 pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceCount {
@@ -16,9 +17,8 @@ pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceC
     counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and)
 }
 
-/// Returns one JSON object per keyspace with its cluster-wide key count and size, counting each key once regardless of
-/// replication.
-pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
+/// Returns the cluster-wide key count and size of each keyspace, counting each key once regardless of replication.
+pub(crate) fn keyspace_sizes(status: &NodeStatus) -> Vec<KeyspaceSize> {
     let view = &status.view;
     // A node that is still being repaired has too few keys to extrapolate from.
     let is_counted =
@@ -27,22 +27,22 @@ pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     // Maps a replication factor to the number of virtual nodes that this node stores. It is a cache: there are few
     // distinct factors.
     let mut kept_vnodes = std::collections::BTreeMap::new();
-    let size_json = |keyspace: &Keyspace| {
+    let keyspace_size = |keyspace: &Keyspace| {
         let kept = *kept_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {
             let shares = view.ring.shares((*copies).into());
             shares.iter().find(|share| share.node == view.me).map_or(0, |share| share.held as u64)
         });
         let size = in_cluster(stored_here(status, keyspace), kept, view.ring.bits().count() as u64);
         let size = size.filter(|_| is_counted);
-        json!({
-            "name": keyspace.name,
-            "keys": size.map(|size| size.keys),
-            "bytes": size.map(|size| size.bytes),
-            "is_estimate": size.is_none_or(|size| size.is_estimate || view.next.is_some()),
-            "lacks_keys": troubles.contains(Trouble::DataLost) && view.copies_of(keyspace) == 1,
-        })
+        KeyspaceSize {
+            name: keyspace.name.clone(),
+            keys: size.map(|size| size.keys),
+            bytes: size.map(|size| size.bytes),
+            is_estimate: size.is_none_or(|size| size.is_estimate || view.next.is_some()),
+            lacks_keys: Some(troubles.contains(Trouble::DataLost) && view.copies_of(keyspace) == 1),
+        }
     };
-    view.keyspaces.iter().map(size_json).collect()
+    view.keyspaces.iter().map(keyspace_size).collect()
 }
 
 /// Extrapolates one node's counts (`here`) to the whole cluster. The node stores `kept_vnodes` of the ring's `vnodes`

@@ -9,6 +9,7 @@
 extern crate rondo_time_limit;
 
 mod admin;
+mod admin_api;
 mod api;
 mod backups;
 mod behind;

@@ -26,6 +26,7 @@ pub(crate) struct Summary {
     /// A sentence that describes the worst problem, and counts the others.
     pub(crate) text: String,
     /// The remedy for the worst problem; `None` if the cluster is healthy.
+    #[serde(deserialize_with = "crate::admin_api::nullable")]
     pub(crate) remedy: Option<String>,
 }
 

@@ -1,45 +1,26 @@
 //! `/admin/backup/schedule`: shows, sets and removes the backup schedule of the cluster.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rondo_protocol::topology::{BackupSchedule, TopologyChange};
 use rondo_shards::Node;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cluster::decide;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport, ScheduleSettings};
 use crate::backups::schedule::as_of;
-use crate::backups::{BackupRecord, Location, age_json};
+use crate::backups::{BackupRecord, Location, last_backup};
 use crate::jobs::calls::{CallError, CallKind, ask};
 use crate::jobs::{check_target, unix_millis};
 use crate::limits::{BACKUP_FULL_EVERY, BACKUP_SCHEDULE_TIME_MAX};
 use crate::supervisor::Lifecycle;
 
-pub(crate) const SCHEDULE_PATH: &str = "/admin/backup/schedule";
-
-#[derive(Serialize, Deserialize, Clone, Debug)]
-#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) enum ScheduleOrder {
-    Set {
-        to: Location,
-        every_seconds: u64,
-        keep_seconds: u64,
-        /// The time of day at which one of the backups runs, in seconds since midnight UTC. The other backups follow
-        /// every `every_seconds` seconds.
-        #[serde(default)]
-        at_seconds: u64,
-        full_every_seconds: Option<u64>,
-    },
-    Off,
-}
-
 /// Handles `GET /admin/backup/schedule`: returns the backup schedule and the state of the backups.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
     let record = admin.jobs.backup_record().get();
-    admin.ask_shards(move |node| schedule_json(node, &record).map(Json)).await
+    admin.ask_shards(move |node| report(node, &record).map(|report| SCHEDULE.respond(&report))).await
 }
 
 /// Handles `POST /admin/backup/schedule`: sets or removes the backup schedule.
@@ -51,10 +32,8 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<Sched
         Ok(Err(refused)) => return refused.into_response(),
         Err(error) => return refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response(),
     };
-    let set = move |node: &Node| {
-        decide(node, TopologyChange::SetBackups(schedule)).and_then(|_| schedule_json(node, &record))
-    };
-    admin.ask_shards(move |node| set(node).map(Json)).await
+    let set = move |node: &Node| decide(node, TopologyChange::SetBackups(schedule)).and_then(|_| report(node, &record));
+    admin.ask_shards(move |node| set(node).map(|report| SET_SCHEDULE.respond(&report))).await
 }
 
 /// Validates a request to change the backup schedule. Returns the new schedule, or `None` to turn backups off. The
@@ -105,15 +84,18 @@ fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
     }
 }
 
-fn schedule_json(node: &Node, record: &BackupRecord) -> Result<Value, Refusal> {
+fn report(node: &Node, record: &BackupRecord) -> Result<ScheduleReport, Refusal> {
     let schedule = node.topology().ok_or_else(silent)?.backups.map(|schedule| as_of(&schedule, unix_millis()));
     let has_failed = |schedule: &BackupSchedule| record.scheduled_at.max(schedule.since_millis) < record.failed_at;
-    Ok(json!({
-        "failure": schedule.as_ref().is_some_and(has_failed).then_some(&record.failure),
-        "schedule": schedule.map(|schedule| json!({
-            "to": schedule.to, "every_seconds": schedule.every_seconds, "at_seconds": schedule.offset_seconds,
-            "full_every_seconds": schedule.full_every_seconds, "keep_seconds": schedule.keep_seconds,
-        })),
-        "backup": age_json(node.status().backup_age),
-    }))
+    Ok(ScheduleReport {
+        failure: schedule.as_ref().is_some_and(has_failed).then(|| record.failure.clone()),
+        schedule: schedule.map(|schedule| ScheduleSettings {
+            to: schedule.to,
+            every_seconds: schedule.every_seconds,
+            at_seconds: schedule.offset_seconds,
+            full_every_seconds: schedule.full_every_seconds,
+            keep_seconds: schedule.keep_seconds,
+        }),
+        backup: last_backup(node.status().backup_age),
+    })
 }

@@ -1,21 +1,20 @@
 //! `/keys` and `/values`: the endpoints behind the key browser of the web page. The access guard checks that the caller
 //! is allowed to read the keyspace.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use rondo_client::Client;
 use rondo_protocol::ring::ObjectKey;
-use serde_json::Value;
 
 use super::{Admin, Refusal, refusal, silent};
-use crate::page::{Query, get_values, list_keys, values_json};
+use crate::admin_api::keys::{KEYS, VALUES};
+use crate::page::{Query, get_values, key_values, list_keys};
 
-pub(super) async fn keys(State(admin): State<Admin>, head: Parts) -> Result<Json<Value>, Refusal> {
+pub(super) async fn keys(State(admin): State<Admin>, head: Parts) -> Result<Response, Refusal> {
     let query = Query::parse(&head.uri, &["prefix", "cursor"])?;
-    list_keys(&admin.client(&head).await?, &query).await.map(Json)
+    list_keys(&admin.client(&head).await?, &query).await.map(|listing| KEYS.respond(&listing))
 }
 
 pub(super) async fn values(State(admin): State<Admin>, head: Parts) -> Result<Response, Refusal> {
@@ -25,11 +24,11 @@ pub(super) async fn values(State(admin): State<Admin>, head: Parts) -> Result<Re
     let found = get_values(&admin.client(&head).await?, &query).await?;
     let needs_objects = 1 < found.values.len() && found.expires_at.is_some();
     let Some(key) = ObjectKey::new(&query.keyspace, &query.key).filter(|_| needs_objects) else {
-        return Ok(Json(values_json(&query.key, &found, &[])).into_response());
+        return Ok(VALUES.respond(&key_values(&query.key, &found, &[])));
     };
     let answer = admin.ask_shards(move |node| {
         let holdings = node.key_inspection(key).and_then(Result::ok).ok_or_else(silent)?;
-        Ok::<_, Refusal>(Json(values_json(&query.key, &found, &holdings)))
+        Ok::<_, Refusal>(VALUES.respond(&key_values(&query.key, &found, &holdings)))
     });
     Ok(answer.await)
 }

@@ -8,127 +8,61 @@ mod keyspaces;
 mod moves;
 mod recovery;
 
-use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use rondo_protocol::topology::{Availability, Goal, Topology, TopologyChange, Undecided};
 use rondo_shards::{Node, NodeStatus, PeerStatus};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::replicas::Answering;
-use super::status::sweeps_json;
+use super::status::sweeps;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::admin_api::cluster::{
+    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance, MovePlan,
+    REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
+};
+use crate::admin_api::keyspaces::{ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace};
 use crate::config::keyspaces::policy_word;
-use crate::keyspace_sizes::keyspace_sizes_json;
-pub(crate) use keyspaces::KeyspaceOrder;
-use keyspaces::{keyspace_of, keyspaces_json};
-use moves::{balanced, can_lose_json, judge, moves_json};
-pub(crate) use recovery::RecoveryOrder;
+use crate::keyspace_sizes::keyspace_sizes;
+use keyspaces::{keyspace_of, keyspace_settings};
+use moves::{balanced, fault_tolerance, judge, move_plan};
 
-/// The path for cluster-wide commands.
-pub(crate) const CLUSTER_PATH: &str = "/admin/cluster";
 /// How long an admin command waits for members to become reachable, or to report that they know the new topology epoch.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
 const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// How often an admin command repeats its availability check while some nodes are unreachable.
 const ANSWER_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-#[derive(Serialize, Deserialize, Clone, Debug)]
-#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) enum ClusterOrder {
-    /// Redistributes the keys. Members that `weights` omits keep their current weights.
-    Rebalance {
-        #[serde(default)]
-        weights: BTreeMap<String, u16>,
-        /// Executes the plan instead of only returning it.
-        #[serde(default)]
-        commit: bool,
-    },
-    SetRack(RackOrder),
-    Replace(ReplaceOrder),
-    /// Forces the cluster to continue without permanently lost members. This is needed after losing a majority of the
-    /// members that vote on the topology, or a majority of the replicas of some keys.
-    Recover(RecoveryOrder),
-    /// Reports whether the cluster needs another node. Changes nothing.
-    Advise,
-    /// Aborts the ring change in progress.
-    Abort,
-    /// Removes a member that owns no virtual nodes and will not return.
-    Remove {
-        name: String,
-    },
-    CreateKeyspace(KeyspaceOrder),
-    /// Changes the settings of a keyspace. Omitted fields keep their values.
-    AlterKeyspace(KeyspaceOrder),
-    /// Deletes a keyspace with all its keys.
-    DropKeyspace {
-        name: String,
-    },
-}
-
-/// Moves a member to another rack.
-#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RackOrder {
-    /// The name of the member
-    name: String,
-    /// The member's new rack (availability zone)
-    rack: String,
-    /// Apply the change instead of only showing the plan
-    #[arg(long = "yes")]
-    #[serde(default)]
-    commit: bool,
-}
-
-/// Transfers all data of one member to another member that owns nothing yet.
-#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ReplaceOrder {
-    /// The member to replace
-    old: String,
-    /// The node that has joined and stores no keys yet
-    new: String,
-    /// Replace the old member even if it is still running
-    #[arg(long)]
-    #[serde(default)]
-    even_if_alive: bool,
-    /// Apply the change instead of only showing the plan
-    #[arg(long = "yes")]
-    #[serde(default)]
-    commit: bool,
-}
-
 /// Handles `GET /admin/cluster`: returns the topology and the state of each member.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
-    let tell = |node: &Node| node.topology().map(|topology| Json(cluster_json(&topology, &node.status())));
+    let tell =
+        |node: &Node| node.topology().map(|topology| CLUSTER.respond(&cluster_report(&topology, &node.status())));
     admin.ask_shards(move |node| tell(node).ok_or_else(silent)).await
 }
 
 /// Handles `POST /admin/cluster`: plans or executes a cluster-wide command.
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ClusterOrder>) -> Response {
-    admin.ask_shards(move |node| obey(node, order).map(Json)).await
+    admin.ask_shards(move |node| obey(node, order)).await
 }
 
-fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
+fn obey(node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
-    let change = match order {
-        ClusterOrder::Rebalance { weights, commit } => {
+    let users_of = |keyspace: &str| topology.access.users_of(keyspace).into_iter().map(str::to_owned).collect();
+    Ok(match order {
+        ClusterOrder::Rebalance(RebalanceOrder { weights, commit }) => {
             let mut goal = topology.goal();
             for (name, weight) in weights {
                 goal.weights[place_of(&topology, &name)?] = weight;
             }
-            return move_keys(node, &topology, balanced(&topology, goal), commit);
+            REBALANCE.respond(&move_keys(node, &topology, balanced(&topology, goal), commit)?)
         }
         ClusterOrder::SetRack(RackOrder { name, rack, commit }) => {
             let mut goal = topology.goal();
             goal.racks[place_of(&topology, &name)?] = rack;
-            return move_keys(node, &topology, balanced(&topology, goal), commit);
+            SET_RACK.respond(&move_keys(node, &topology, balanced(&topology, goal), commit)?)
         }
         ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, commit }) => {
             if !even_if_alive && is_there(node, &old) {
@@ -137,33 +71,38 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
             }
             place_of(&topology, &old)?;
             place_of(&topology, &new)?;
-            return move_keys(node, &topology, topology.replaced(&old, &new).map_err(conflict)?, commit);
+            REPLACE.respond(&move_keys(node, &topology, topology.replaced(&old, &new).map_err(conflict)?, commit)?)
         }
         ClusterOrder::Recover(order) => {
-            let (change, mut said) = recovery::plan(&topology, &order, &node.status())?;
+            let (change, mut plan) = recovery::plan(&topology, &order, &node.status())?;
             if order.commit {
-                said["epoch"] = decide(node, change)?.into();
+                plan.epoch = Some(decide(node, change)?);
             }
-            return Ok(said);
+            RECOVER.respond(&plan)
         }
-        ClusterOrder::Advise => return advice::advise(&topology, &node.status()),
-        ClusterOrder::Abort => TopologyChange::Abort,
+        ClusterOrder::Advise => ADVISE.respond(&advice::advise(&topology, &node.status())?),
+        ClusterOrder::Abort => ABORT.respond(&commit_change(node, &topology, TopologyChange::Abort)?),
         ClusterOrder::Remove { name } if is_there(node, &name) => {
             return Err(conflict(format!(
                 "{name} is still running: use `rondo cluster leave`, which moves its keys to the other nodes and then \
                  removes it"
             )));
         }
-        ClusterOrder::Remove { name } => TopologyChange::Remove { name },
+        ClusterOrder::Remove { name } => {
+            REMOVE_MEMBER.respond(&commit_change(node, &topology, TopologyChange::Remove { name })?)
+        }
         ClusterOrder::CreateKeyspace(order) => {
             let keyspace = keyspace_of(&order, None)?;
-            let said =
-                json!({ "policy": policy_word(keyspace.policy), "users": topology.access.users_of(&order.name) });
-            return propose(node, &topology, TopologyChange::CreateKeyspace(keyspace), said, true);
+            let (policy, users) = (Some(policy_word(keyspace.policy).to_owned()), users_of(&order.name));
+            let CommittedChange { epoch, can_lose } =
+                commit_change(node, &topology, TopologyChange::CreateKeyspace(keyspace))?;
+            CREATE_KEYSPACE.respond(&CreatedKeyspace { epoch, can_lose, policy, users })
         }
         ClusterOrder::DropKeyspace { name } => {
-            let said = json!({ "users": topology.access.users_of(&name) });
-            return propose(node, &topology, TopologyChange::DropKeyspace { name }, said, true);
+            let users = users_of(&name);
+            let CommittedChange { epoch, can_lose } =
+                commit_change(node, &topology, TopologyChange::DropKeyspace { name })?;
+            DROP_KEYSPACE.respond(&DroppedKeyspace { epoch, can_lose, users })
         }
         ClusterOrder::AlterKeyspace(order) => {
             let known = topology.keyspace(&order.name);
@@ -172,36 +111,37 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
             // Include the planned data moves in the response, because a new replication factor changes the ring. Other
             // keyspace settings do not.
             let goal = topology.amended(&change).map_err(conflict)?.goal();
-            return propose(node, &topology, change, moves_json(&topology, &goal, &node.status())?, true);
+            let plan = move_plan(&topology, &goal, &node.status())?;
+            let CommittedChange { epoch, can_lose } = commit_change(node, &topology, change)?;
+            ALTER_KEYSPACE.respond(&MovePlan { epoch: Some(epoch), can_lose, ..plan })
         }
-    };
-    propose(node, &topology, change, json!({}), true)
+    })
 }
 
 /// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set.
-fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Result<Value, Refusal> {
-    let said = moves_json(topology, &goal, &node.status())?;
-    if said["steps"] == 0 {
-        return Ok(said);
+fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Result<MovePlan, Refusal> {
+    let mut plan = move_plan(topology, &goal, &node.status())?;
+    if plan.steps == 0 {
+        return Ok(plan);
     }
-    propose(node, topology, TopologyChange::Begin { epoch: topology.epoch, goal }, said, commit)
+    let change = TopologyChange::Begin { epoch: topology.epoch, goal };
+    plan.can_lose = Some(tolerance_after(node, topology, &change)?);
+    if commit {
+        plan.epoch = Some(decide(node, change)?);
+    }
+    Ok(plan)
 }
 
-/// Adds a field to the JSON response `said` that tells how many failures the cluster would tolerate after `change`. If
-/// `commit` is true, also proposes the change to the members.
-fn propose(
-    node: &Node,
-    topology: &Topology,
-    change: TopologyChange,
-    mut said: Value,
-    commit: bool,
-) -> Result<Value, Refusal> {
-    let then = topology.amended(&change).map_err(conflict)?;
-    said["can_lose"] = can_lose_json(&judge_patiently(node, topology, &then)?);
-    if commit {
-        said["epoch"] = decide(node, change)?.into();
-    }
-    Ok(said)
+/// Gets the members to agree on `change`, unless it would reduce availability.
+fn commit_change(node: &Node, topology: &Topology, change: TopologyChange) -> Result<CommittedChange, Refusal> {
+    let can_lose = Some(tolerance_after(node, topology, &change)?);
+    Ok(CommittedChange { epoch: decide(node, change)?, can_lose })
+}
+
+/// Returns the failures that the cluster would tolerate after `change`. Fails if the change would reduce availability.
+fn tolerance_after(node: &Node, topology: &Topology, change: &TopologyChange) -> Result<FaultTolerance, Refusal> {
+    let then = topology.amended(change).map_err(conflict)?;
+    Ok(fault_tolerance(&judge_patiently(node, topology, &then)?))
 }
 
 /// Checks that a topology change does not reduce availability, like [`judge`], but first gives recently started nodes
@@ -255,7 +195,7 @@ pub(super) fn decide(node: &Node, change: TopologyChange) -> Result<u64, Refusal
     Ok(epoch)
 }
 
-fn cluster_json(topology: &Topology, status: &NodeStatus) -> Value {
+fn cluster_report(topology: &Topology, status: &NodeStatus) -> ClusterReport {
     let copies = topology.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     // Compute each member's share of the ring from `topology`, because `status` may still reflect an older topology
     // version.
@@ -265,25 +205,29 @@ fn cluster_json(topology: &Topology, status: &NodeStatus) -> Value {
         let id = member.id();
         let share = shares.iter().find(|share| share.node == id);
         let peer = status.peers.iter().find(|peer| peer.node == id);
-        json!({
-            "name": member.name, "rack": member.rack, "peer_address": member.peer_addr, "weight": member.weight,
-            "is_keeper": keepers.contains(&id),
-            "is_new_to_others": peer.is_some_and(|peer| has_other_disk(topology, peer)),
-            "is_up": peer.is_none_or(|peer| peer.is_up),
-            "standing": peer.map_or("alive", |peer| peer.standing),
-            "owned_vnodes": share.map_or(0, |share| share.owned), "kept_vnodes": share.map_or(0, |share| share.held),
-            "has_what_it_needs": topology.next.is_some().then(|| status.complete.contains(&id)),
-        })
+        ClusterMember {
+            name: member.name.clone(),
+            rack: member.rack.clone(),
+            peer_address: member.peer_addr.clone(),
+            weight: member.weight,
+            is_keeper: keepers.contains(&id),
+            is_new_to_others: peer.is_some_and(|peer| has_other_disk(topology, peer)),
+            is_up: peer.is_none_or(|peer| peer.is_up),
+            standing: peer.map_or("alive", |peer| peer.standing).to_owned(),
+            owned_vnodes: share.map_or(0, |share| share.owned),
+            kept_vnodes: share.map_or(0, |share| share.held),
+            has_what_it_needs: topology.next.is_some().then(|| status.complete.contains(&id)),
+        }
     });
-    json!({
-        "cluster_id": format!("{:016x}", topology.cluster_id),
-        "epoch": topology.epoch,
-        "vnodes": topology.vnode_bits.count(),
-        "steps_left": topology.next.as_ref().map_or(0, |next| next.steps.len()),
-        "members": members.collect::<Vec<_>>(),
-        "sweeps": sweeps_json(status),
-        "keyspaces": keyspaces_json(topology),
-        "keyspace_sizes": keyspace_sizes_json(status),
-        "dropped_keyspaces": topology.dropped,
-    })
+    ClusterReport {
+        cluster_id: format!("{:016x}", topology.cluster_id),
+        epoch: topology.epoch,
+        vnodes: topology.vnode_bits.count(),
+        steps_left: topology.next.as_ref().map_or(0, |next| next.steps.len()),
+        members: members.collect(),
+        sweeps: sweeps(status),
+        keyspaces: keyspace_settings(topology),
+        keyspace_sizes: keyspace_sizes(status),
+        dropped_keyspaces: topology.dropped.clone(),
+    }
 }

@@ -3,37 +3,29 @@
 
 use std::collections::BTreeSet;
 
-use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::VNode;
 use rondo_shards::{Node, NodeStatus, RepairView};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{Admin, Order, Refusal, conflict, silent};
-
-#[derive(Serialize, Deserialize, Debug, Default)]
-#[serde(deny_unknown_fields)]
-pub(super) struct AcceptOrder {
-    /// The virtual nodes whose data loss is accepted. Defaults to all virtual nodes whose repair is waiting for an
-    /// unreachable node.
-    vnodes: Option<Vec<u16>>,
-}
+use crate::admin_api::damage::{
+    ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DamageReport, UncertainRange, VNodeInRepair,
+};
 
 /// Handles `GET /admin/damage`: lists the virtual nodes with lost data, and the replicas that their repair waits for.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    admin.ask_shards(damage_json).await
+    admin.ask_shards(|node| damage_report(node).map(|report| DAMAGE.respond(&report))).await
 }
 
 /// Handles `POST /admin/damage/accept`: accepts the loss of data that only unreachable nodes could restore.
 pub(super) async fn accept(State(admin): State<Admin>, Order(order): Order<AcceptOrder>) -> Response {
-    admin.ask_shards(move |node| accept_at(node, order)).await
+    admin.ask_shards(move |node| accept_at(node, order).map(|accepted| ACCEPT_LOSS.respond(&accepted))).await
 }
 
-fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
+fn accept_at(node: &Node, order: AcceptOrder) -> Result<AcceptedLoss, Refusal> {
     let status = node.status();
     let look = |order| node.repair(order).map(|views| Waiting::of(&views, &status)).ok_or_else(silent);
     let before = look(None)?;
@@ -59,7 +51,7 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
     let after = look(Some(RepairCommand::AcceptLoss { vnodes: accepted.clone() }))?;
     let served = accepted.iter().filter(|vnode| !after.all.contains(vnode)).count();
     let accepted: Vec<u16> = accepted.iter().map(|vnode| vnode.0).collect();
-    Ok(Json(json!({ "accepted": accepted, "served": served, "still_filled": accepted.len() - served })))
+    Ok(AcceptedLoss { still_filled: accepted.len() - served, accepted, served })
 }
 
 /// The virtual nodes for which this node has lost data and is waiting for repair.
@@ -81,25 +73,25 @@ impl Waiting {
     }
 }
 
-fn damage_json(node: &Node) -> Result<Json<Value>, Refusal> {
+fn damage_report(node: &Node) -> Result<DamageReport, Refusal> {
     let (views, status) = (node.repair(None).ok_or_else(silent)?, node.status());
     let source = |node: &NodeId| {
         let peer = status.peers.iter().find(|peer| peer.node == *node);
-        json!({ "name": peer.map(|peer| &peer.name), "is_up": peer.is_some_and(|peer| peer.is_up) })
+        AwaitedReplica { name: peer.map(|peer| peer.name.clone()), is_up: peer.is_some_and(|peer| peer.is_up) }
     };
-    let wounded = views.iter().flat_map(|view| &view.wounded).map(|wounded| {
-        let waits_for: Vec<Value> = wounded.waits_for.iter().map(source).collect();
-        json!({ "vnode": wounded.vnode.0, "waits_for": waits_for })
+    let wounded = views.iter().flat_map(|view| &view.wounded).map(|wounded| VNodeInRepair {
+        vnode: wounded.vnode.0,
+        waits_for: wounded.waits_for.iter().map(source).collect(),
     });
     let uncertain = views.iter().flat_map(|view| &view.uncertain);
     let uncertain = uncertain.map(|range| {
         let [from, to] = [range.first, range.last].map(|token| format!("{:032x}", token.0));
-        json!({ "vnode": status.view.ring.vnode(range.first).0, "from": from, "to": to })
+        UncertainRange { vnode: status.view.ring.vnode(range.first).0, from, to }
     });
-    Ok(Json(json!({
-        "node": status.name,
-        "wounds": status.shards.iter().map(|shard| shard.losses).sum::<usize>(),
-        "healing": wounded.collect::<Vec<_>>(),
-        "uncertain": uncertain.collect::<Vec<_>>(),
-    })))
+    Ok(DamageReport {
+        node: status.name.clone(),
+        wounds: status.shards.iter().map(|shard| shard.losses).sum(),
+        healing: wounded.collect(),
+        uncertain: uncertain.collect(),
+    })
 }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::Response;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_shards::StartStep;
-use serde_json::{Value, json};
 
 use super::{Admin, Refusal, conflict, health, refusal};
+use crate::admin_api::cluster::{FoundedCluster, INIT};
 use crate::supervisor::LifecycleStage;
 
 /// Handles `POST /admin/cluster/init`: creates a new cluster, and returns its name and members.
-pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Refusal> {
+pub(super) async fn found(State(admin): State<Admin>) -> Result<Response, Refusal> {
     admin.lifecycle.look(|stage| match stage {
         LifecycleStage::Starting(StartStep::Joining | StartStep::Unfounded) => Ok(()),
         LifecycleStage::Serving(node) => {
@@ -33,6 +33,6 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Ref
         .ok_or_else(|| failed("the node did not respond to the request to create the cluster; check `rondo status`"))?;
     let topology = founded.map_err(|why| failed(&why))?;
     admin.lifecycle.entered().await;
-    let members: Vec<&str> = topology.members.iter().map(|member| member.name.as_str()).collect();
-    Ok(Json(json!({ "cluster": name_cluster(&topology.cluster, topology.cluster_id), "members": members })))
+    let members = topology.members.iter().map(|member| member.name.clone()).collect();
+    Ok(INIT.respond(&FoundedCluster { cluster: name_cluster(&topology.cluster, topology.cluster_id), members }))
 }

@@ -1,46 +1,42 @@
 //! `GET /hotkeys`: the keys with most requests on this node.
 
-use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_protocol::hot_keys::{HotKey, WINDOW};
 use rondo_shards::Node;
-use serde_json::{Value, json};
 
 use super::{Admin, Refusal, silent};
+use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 
 /// Handles `GET /hotkeys`: lists the keys that receive the most requests on this node.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    admin.ask_shards(hot_keys_json).await
+    admin.ask_shards(|node| hot_keys(node).map(|report| HOT_KEYS.respond(&report))).await
 }
 
-/// Lists the most requested keys of all shards as JSON, hottest first. Each key's `share` field is its fraction of all
-/// requests on this node.
-fn hot_keys_json(node: &Node) -> Result<Json<Value>, Refusal> {
+/// Lists the most requested keys of all shards, hottest first.
+fn hot_keys(node: &Node) -> Result<HotKeysReport, Refusal> {
     let shards = node.hottest_keys().ok_or_else(silent)?;
     let all: f64 = shards.iter().map(|hottest| hottest.requests_per_second).sum();
     let places = shards.iter().enumerate();
     let mut keys: Vec<(usize, &HotKey)> =
         places.flat_map(|(shard, hottest)| hottest.keys.iter().map(move |hot| (shard, hot))).collect();
     keys.sort_by(|(_, one), (_, other)| other.requests_per_second.total_cmp(&one.requests_per_second));
-    let key_json = |(shard, hot): &(usize, &HotKey)| {
-        json!({
-            "keyspace": String::from_utf8_lossy(hot.key.keyspace()),
-            "key": str::from_utf8(hot.key.key()).ok(),
-            "key_base64": STANDARD.encode(hot.key.key()),
-            "requests_per_second": rounded(hot.requests_per_second),
-            "share": rounded(hot.requests_per_second / all),
-            "shard": shard,
-        })
+    let rate = |(shard, hot): (usize, &HotKey)| HotKeyRate {
+        keyspace: String::from_utf8_lossy(hot.key.keyspace()).into_owned(),
+        key: str::from_utf8(hot.key.key()).ok().map(str::to_owned),
+        key_base64: STANDARD.encode(hot.key.key()),
+        requests_per_second: rounded(hot.requests_per_second),
+        share: rounded(hot.requests_per_second / all),
+        shard,
     };
-    Ok(Json(json!({
-        "node": node.status().name,
-        "window_seconds": WINDOW.as_secs(),
-        "requests_per_second": rounded(all),
-        "keys": keys.iter().map(key_json).collect::<Vec<_>>(),
-    })))
+    Ok(HotKeysReport {
+        node: node.status().name,
+        window_seconds: WINDOW.as_secs(),
+        requests_per_second: rounded(all),
+        keys: keys.into_iter().map(rate).collect(),
+    })
 }
 
 /// Rounds to three decimals, because the estimates for hot keys are no more precise than that.

@@ -1,50 +1,58 @@
 //! Starts, lists and cancels jobs over the admin port.
 
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::response::Response;
 
 use super::{Admin, Order, Refusal, refusal};
-use crate::jobs::{BackupOrder, NotBegun, RepairOrder, ScrubOrder};
+use crate::admin_api::Route;
+use crate::admin_api::jobs::{
+    AcceptedJob, BACKUP, BackupOrder, CANCEL_JOB, JOBS, REPAIR, RepairOrder, SCRUB, ScrubOrder,
+};
+use crate::jobs::NotBegun;
 
 /// The response to a job request: 202 Accepted with the job's ID, or a refusal.
-type Accepted = Result<(StatusCode, Json<Value>), Refusal>;
+type Accepted = Result<(StatusCode, Response), Refusal>;
 
 /// Handles `GET /admin/jobs`: lists the node's jobs.
-pub(super) async fn list(State(admin): State<Admin>) -> Json<Value> {
-    Json(admin.jobs.to_json())
+pub(super) async fn list(State(admin): State<Admin>) -> Response {
+    JOBS.respond(&admin.jobs.list())
 }
 
 /// Handles `POST /admin/backup`: starts a backup job.
 pub(super) async fn backup(State(admin): State<Admin>, Order(order): Order<BackupOrder>) -> Accepted {
-    begin(move || admin.jobs.backup(order, None)).await
+    begin(BACKUP, move || admin.jobs.backup(order, None)).await
 }
 
 /// Handles `POST /admin/scrub`: starts a scrub job.
 pub(super) async fn scrub(State(admin): State<Admin>, Order(order): Order<ScrubOrder>) -> Accepted {
-    begin(move || admin.jobs.scrub(order)).await
+    begin(SCRUB, move || admin.jobs.scrub(order)).await
 }
 
 /// Handles `POST /admin/repair`: starts a repair job.
 pub(super) async fn repair(State(admin): State<Admin>, Order(order): Order<RepairOrder>) -> Accepted {
-    begin(move || admin.jobs.repair(&order)).await
+    begin(REPAIR, move || admin.jobs.repair(&order)).await
 }
 
 /// Handles `POST /admin/jobs/ID/cancel`: cancels a job.
 pub(super) async fn cancel(State(admin): State<Admin>, Path(id): Path<u64>) -> Accepted {
     let is_found = admin.jobs.cancel(id);
-    is_found.then(|| accepted(id)).ok_or_else(|| refusal(StatusCode::NOT_FOUND, format!("there is no job {id}")))
+    is_found
+        .then(|| accepted(&CANCEL_JOB, id))
+        .ok_or_else(|| refusal(StatusCode::NOT_FOUND, format!("there is no job {id}")))
 }
 
-async fn begin(begin: impl FnOnce() -> Result<u64, NotBegun> + Send + 'static) -> Accepted {
+async fn begin<Q>(
+    route: Route<Q, AcceptedJob>,
+    begin: impl FnOnce() -> Result<u64, NotBegun> + Send + 'static,
+) -> Accepted {
     // Starting a job accesses the file system, so use a blocking thread. Health probes and metric scrapes must not wait
     // for it.
     let begun = tokio::task::spawn_blocking(begin).await;
     let begun = begun.unwrap_or_else(|error| Err(NotBegun::NotNow(error.to_string())));
-    begun.map(accepted).map_err(|why| refusal(why.status(), why))
+    begun.map(|job| accepted(&route, job)).map_err(|why| refusal(why.status(), why))
 }
 
-fn accepted(id: u64) -> (StatusCode, Json<Value>) {
-    (StatusCode::ACCEPTED, Json(json!({ "job": id })))
+fn accepted<Q>(route: &Route<Q, AcceptedJob>, job: u64) -> (StatusCode, Response) {
+    (StatusCode::ACCEPTED, route.respond(&AcceptedJob { job }))
 }

@@ -3,11 +3,12 @@
 //! It runs on its own thread and reads the state that the shards publish, so a scrape costs the shards no time.
 //!
 //! The same routes are served on a Unix socket in the data directory ([`socket`]), where callers need no login.
+//! [`crate::admin_api`] has their requests and responses.
 
 mod authorities;
-pub(crate) mod backup_schedule;
+mod backup_schedule;
 mod browse;
-pub(crate) mod cluster;
+mod cluster;
 mod damage;
 mod founding;
 mod guard;
@@ -17,7 +18,7 @@ mod jobs;
 mod log_levels;
 mod metrics;
 mod replicas;
-pub(crate) mod restore;
+mod restore;
 mod rights;
 mod ring;
 mod socket;
@@ -43,8 +44,18 @@ use rondo_shards::Node;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::admin_api::backups::{RESTORE, SCHEDULE};
+use crate::admin_api::cluster::{CLUSTER, INIT};
+use crate::admin_api::damage::{ACCEPT_LOSS, DAMAGE};
+use crate::admin_api::jobs::{BACKUP, CANCEL_JOB, JOBS, REPAIR, SCRUB};
+use crate::admin_api::keys::{HOT_KEYS, KEY, KEYS, VALUES};
+use crate::admin_api::log_levels::LOG_LEVELS;
+use crate::admin_api::overview::OVERVIEW;
+use crate::admin_api::ring::RING;
+use crate::admin_api::status::STATUS;
+use crate::admin_api::users::{CA, USERS};
 use crate::api::{Clients, RestTotals};
-use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
+use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits};
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL};
@@ -143,27 +154,27 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         ("/health/live", get(async || "live\n")),
         ("/health/ready", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::readiness))),
         ("/health/in-sync", get(async |State(admin): State<Admin>| admin.lifecycle.look(health::in_sync))),
-        ("/status", get(status)),
-        ("/ring", get(ring)),
-        ("/overview", get(overview)),
-        ("/key", get(key)),
-        ("/keys", get(browse::keys)),
-        ("/values", get(browse::values)),
-        ("/hotkeys", get(hot_keys::list)),
-        ("/admin/jobs", get(jobs::list)),
-        ("/admin/jobs/{id}/cancel", post(jobs::cancel)),
-        ("/admin/backup", post(jobs::backup)),
-        (backup_schedule::SCHEDULE_PATH, get(backup_schedule::show).post(backup_schedule::change)),
-        (restore::RESTORE_PATH, post(restore::restore)),
-        ("/admin/scrub", post(jobs::scrub)),
-        ("/admin/repair", post(jobs::repair)),
-        ("/admin/log-levels", get(log_levels::show).post(log_levels::change)),
-        ("/admin/cluster", get(cluster::show).post(cluster::change)),
-        ("/admin/cluster/init", post(founding::found)),
-        ("/admin/damage", get(damage::list)),
-        ("/admin/damage/accept", post(damage::accept)),
-        (USERS_PATH, get(users::list).post(users::change)),
-        ("/admin/ca", get(authorities::show)),
+        (STATUS.path, get(status)),
+        (RING.path, get(ring)),
+        (OVERVIEW.path, get(overview)),
+        (KEY.path, get(key)),
+        (KEYS.path, get(browse::keys)),
+        (VALUES.path, get(browse::values)),
+        (HOT_KEYS.path, get(hot_keys::list)),
+        (JOBS.path, get(jobs::list)),
+        (CANCEL_JOB.path, post(jobs::cancel)),
+        (BACKUP.path, post(jobs::backup)),
+        (SCHEDULE.path, get(backup_schedule::show).post(backup_schedule::change)),
+        (RESTORE.path, post(restore::restore)),
+        (SCRUB.path, post(jobs::scrub)),
+        (REPAIR.path, post(jobs::repair)),
+        (LOG_LEVELS.path, get(log_levels::show).post(log_levels::change)),
+        (CLUSTER.path, get(cluster::show).post(cluster::change)),
+        (INIT.path, post(founding::found)),
+        (DAMAGE.path, get(damage::list)),
+        (ACCEPT_LOSS.path, post(damage::accept)),
+        (USERS.path, get(users::list).post(users::change)),
+        (CA.path, get(authorities::show)),
     ]
 }
 
@@ -171,27 +182,21 @@ const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sy
                      /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
-    admin.ask_node(|node| {
-        let status = node.status();
-        let mut json = status::status_json(&status, node.data(), node.keyring(), &admin.jobs);
-        json["warnings"] =
-            [admin.entrance.certificate.warnings(&status.advertised), admin.keys.warnings()].concat().into();
-        Json(json)
-    })
+    admin.ask_node(|node| STATUS.respond(&status::node_report(&admin, node)))
 }
 
 async fn ring(State(admin): State<Admin>) -> Response {
-    admin.ask_node(|node| Json(ring::ring_json(&node.status())))
+    admin.ask_node(|node| RING.respond(&ring::ring_report(&node.status())))
 }
 
 async fn overview(State(admin): State<Admin>) -> Response {
     let memory = admin.memory.lock().unwrap_or_else(PoisonError::into_inner);
-    admin.ask_node(|node| Json(memory.overview_json(&node.status())))
+    admin.ask_node(|node| OVERVIEW.respond(&memory.overview(&node.status())))
 }
 
 async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {
     let Query { keyspace, key, .. } = Query::parse(&uri, &["key"])?;
-    Ok(admin.ask_shards(move |node| look_up(node, &keyspace, &key)).await)
+    Ok(admin.ask_shards(move |node| look_up(node, &keyspace, &key).map(|found| KEY.respond(&found))).await)
 }
 
 /// The error response to a refused admin request: an HTTP status, and the reason as one line of text.

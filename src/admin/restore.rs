@@ -3,7 +3,6 @@
 //! The settings of a cluster may exceed the size limit of a request, so `rondo backup restore` sends them in parts.
 //! Each request is idempotent.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -13,41 +12,18 @@ use rondo_protocol::access::Access;
 use rondo_protocol::topology::{ClusterSettings, TopologyChange};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, is_authority};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::cluster::decide;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::config::keyspaces::is_keyspace_name;
-
-pub(crate) const RESTORE_PATH: &str = "/admin/restore";
-/// The name of the temporary user as which a restore writes to a cluster that requires a login. The last request of the
-/// restore removes this user.
-pub(crate) const RESTORE_USER: &str = "rondo-restore";
-
-#[derive(Serialize, Deserialize, Clone, Debug)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RestoreOrder {
-    /// One part of the backup's encoded [`ClusterSettings`], in base64. It contains secrets, so it is omitted from the
-    /// audit log.
-    #[serde(skip_serializing)]
-    settings: String,
-    /// If true, the restore replaces existing keyspace settings and certificate authorities. It never replaces existing
-    /// users.
-    #[serde(default)]
-    replaces: bool,
-    /// True for the last request of a restore. That request removes the restore's temporary user, and disables
-    /// anonymous access if the backup has it disabled.
-    #[serde(default)]
-    is_last: bool,
-}
 
 /// Handles `POST /admin/restore`: applies one part of a backup's cluster settings.
 pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<RestoreOrder>) -> Response {
-    admin.ask_shards(move |node| obey(node, &order).map(Json)).await
+    admin.ask_shards(move |node| obey(node, &order).map(|restored| RESTORE.respond(&restored))).await
 }
 
-fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
+fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> {
     let settings = STANDARD.decode(&order.settings).ok().and_then(|bytes| ClusterSettings::decode(bytes.into()).ok());
     let settings = settings.filter(|settings| settings.access.authorities.iter().all(is_authority));
     let settings = settings
@@ -60,11 +36,8 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
     let known = topology.access.clone();
     let wanted = merged(&known, &settings.access, order);
-    let users: Vec<&String> =
-        wanted.users.iter().map(|user| &user.name).filter(|name| known.user(name).is_none()).collect();
-    let answer = json!({
-        "keyspaces": keyspaces, "users": users, "has_other_authorities": wanted.authorities != known.authorities,
-    });
+    let users = wanted.users.iter().map(|user| user.name.clone()).filter(|name| known.user(name).is_none()).collect();
+    let answer = RestoredSettings { keyspaces, users, has_other_authorities: wanted.authorities != known.authorities };
     if wanted != known {
         let keys = node.member_keys(&topology).map_err(conflict)?;
         decide(node, TopologyChange::SetAccess { known, wanted, keys })?;

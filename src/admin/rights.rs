@@ -78,6 +78,8 @@ pub(super) fn option_of(action: GuardedAction<'_>) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use axum::Router;
     use axum::body::Body;
@@ -159,6 +161,20 @@ mod tests {
         assert_eq!(admitted(&router, &Method::GET, "/nowhere", nobody).await, 401);
         let challenge = ask(&router, &Method::GET, "/", nobody).await.headers().get(header::WWW_AUTHENTICATE).cloned();
         assert_eq!(challenge.expect("a browser asks then"), "Basic realm=\"rondo\"");
+    }
+
+    #[test]
+    async fn the_openapi_file_has_every_route_and_no_other() {
+        let (entrance, _data) = entrance(Some(users()));
+        let router = router(Admin::for_tests(&entrance), Guard::new(entrance));
+        let mut served = BTreeSet::new();
+        for (route, _) in routes() {
+            // The router answers a method that it does not serve with those that it does.
+            let answer = ask(&router, &Method::PATCH, route, (LOCAL, Some("admin"))).await;
+            let methods = answer.headers()[header::ALLOW].to_str().expect("text").split(',');
+            served.extend(methods.filter(|method| *method != "HEAD").map(|method| format!("{method} {route}")));
+        }
+        assert_eq!(served, crate::admin_api::tests::documented_routes());
     }
 
     #[test]

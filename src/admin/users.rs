@@ -7,11 +7,14 @@ use axum::response::{IntoResponse, Response};
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access, Authority, KeyspaceRight, PasswordHash, Rights, User};
 use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::{Node, NodeStatus, new_authority};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::cluster::decide;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::admin_api::json_of;
+use crate::admin_api::users::{
+    AnonymousCount, CREATE_USER, ChangedAuthorities, ChangedUser, CreatedUser, ListedUser, NeededConfirmation,
+    RENEW_CA, RemovalOrder, RightsOrder, SET_USER, USERS, UserList, UserOrder,
+};
 
 /// The maximum number of certificate authorities: the old and the new one, while clients switch over during a rotation.
 const AUTHORITIES_MAX: usize = 2;
@@ -21,50 +24,26 @@ const PASSWORD_CHARACTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 /// The length of a generated password in characters, which gives 160 random bits.
 const PASSWORD_LENGTH: usize = 32;
 
-#[derive(Serialize, Deserialize, Clone, Debug)]
-#[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
-pub(super) enum UserOrder {
-    /// Creates a user, and answers with the password.
-    Create(RightsOrder),
-    /// Replaces the rights of a user.
-    Set(RightsOrder),
-    /// Removes a user, or disables anonymous access.
-    Remove {
+/// The effect of a command, for its response.
+#[derive(PartialEq, Eq, Debug)]
+enum AccessChange {
+    Created {
         name: String,
-        /// The confirmation that is required to disable anonymous access.
-        #[serde(default)]
-        yes: bool,
+        password: String,
+        is_first: bool,
     },
-    /// Performs the next step of a certificate authority (CA) rotation. If there is one CA, adds a second. If there are
-    /// two, removes the older one, so that the newer one signs certificates from then on.
-    RenewCa,
-    /// Adds a second certificate authority. The existing one continues to sign certificates. Does nothing if there are
-    /// already two.
-    AddCa,
-    /// Removes the older of the two certificate authorities. The newer one signs from then on.
-    RetireCa,
-}
-
-/// A request that names a user and gives the complete list of that user's access rights.
-#[derive(Serialize, Deserialize, Clone, Debug)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RightsOrder {
-    name: String,
-    #[serde(default)]
-    admin: bool,
-    #[serde(default)]
-    monitor: bool,
-    /// Keyspaces whose keys the user may read.
-    #[serde(default)]
-    read: Vec<String>,
-    /// Keyspaces whose keys the user may read and change.
-    #[serde(default)]
-    write: Vec<String>,
+    /// A user has other rights, or is removed.
+    User {
+        name: String,
+    },
+    Authorities {
+        count: usize,
+    },
 }
 
 /// Handles `GET /admin/users`: lists the users and their rights.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    let tell = |node: &Node| node.topology().map(|topology| Json(access_json(&topology.access)));
+    let tell = |node: &Node| node.topology().map(|topology| USERS.respond(&user_list(&topology.access)));
     admin.ask_shards(move |node| tell(node).ok_or_else(silent)).await
 }
 
@@ -76,50 +55,54 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<UserO
 fn obey(node: &Node, order: UserOrder) -> Result<Response, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
     if is_unconfirmed(&order, &topology.access) {
-        let mut needed = confirmation_json(&topology.access);
-        needed["clients_without_login"] = clients_without_login(&node.status());
-        return Ok((StatusCode::CONFLICT, Json(needed)).into_response());
+        let needed = needed_confirmation(&topology.access, clients_without_login(&node.status()));
+        return Ok((StatusCode::CONFLICT, Json(json_of(&needed))).into_response());
     }
-    let (wanted, mut answer) = changed(&topology, order)?;
+    let (wanted, effect) = changed(&topology, order)?;
     let keys = node.member_keys(&topology).map_err(conflict)?;
     let change = TopologyChange::SetAccess { known: topology.access.clone(), wanted, keys };
     topology.amended(&change).map_err(conflict)?;
-    answer["epoch"] = decide(node, change)?.into();
-    Ok(Json(answer).into_response())
+    let epoch = decide(node, change)?;
+    Ok(match effect {
+        AccessChange::Created { name, password, is_first } => {
+            CREATE_USER.respond(&CreatedUser { name, password, is_first: Some(is_first), epoch })
+        }
+        AccessChange::User { name } => SET_USER.respond(&ChangedUser { name, epoch }),
+        AccessChange::Authorities { count } => RENEW_CA.respond(&ChangedAuthorities { authorities: count, epoch }),
+    })
 }
 
 /// True if the command would disable anonymous access but lacks confirmation. Confirmation is required because the
 /// change locks out all clients that do not log in.
 fn is_unconfirmed(order: &UserOrder, access: &Access) -> bool {
-    matches!(order, UserOrder::Remove { name, yes: false } if name == ANONYMOUS) && access.allows_anonymous
+    matches!(order, UserOrder::Remove(RemovalOrder { name, yes: false }) if name == ANONYMOUS)
+        && access.allows_anonymous
 }
 
-fn confirmation_json(access: &Access) -> Value {
-    let mut json = access_json(access);
+fn needed_confirmation(access: &Access, clients_without_login: Vec<AnonymousCount>) -> NeededConfirmation {
+    let UserList { anonymous, users } = user_list(access);
     let remedy = if access.users.is_empty() {
         "there are no users yet, so nodes would be accessible only through their admin sockets: run `rondo user \
          create` first"
     } else {
         "make sure that each program logs in as one of these users"
     };
-    json["error"] = format!("clients without a login will be rejected: {remedy}").into();
-    json["needs"] = "yes".into();
-    json
+    let error = format!("clients without a login will be rejected: {remedy}");
+    NeededConfirmation { error, needs: "yes".to_owned(), anonymous, users, clients_without_login }
 }
 
-/// The number of anonymous clients that each member has seen in the last hour, or `null` for a member that does not
-/// report it.
-fn clients_without_login(status: &NodeStatus) -> Value {
-    let own = json!({ "node": status.name, "clients": status.anonymous_clients.len() });
-    let others = status.peers.iter().map(
-        |peer| json!({ "node": peer.name, "clients": peer.said.as_ref().and_then(|said| said.anonymous_clients) }),
-    );
+/// The number of anonymous clients that each member has seen in the last hour.
+fn clients_without_login(status: &NodeStatus) -> Vec<AnonymousCount> {
+    let own = AnonymousCount { node: status.name.clone(), clients: Some(status.anonymous_clients.len()) };
+    let others = status.peers.iter().map(|peer| AnonymousCount {
+        node: peer.name.clone(),
+        clients: peer.said.and_then(|said| said.anonymous_clients).map(|clients| clients as usize),
+    });
     std::iter::once(own).chain(others).collect()
 }
 
-/// Applies a user command to a copy of the access settings. Returns the new settings and the JSON response for the
-/// caller.
-fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Refusal> {
+/// Applies a user command to a copy of the access settings. Returns the new settings and the command's effect.
+fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, AccessChange), Refusal> {
     let mut access = topology.access.clone();
     let unknown = |name: &str| {
         refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; `rondo user list` lists all users"))
@@ -132,7 +115,7 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
             }
             let (rights, password) = (rights_of(&order, topology)?, new_password()?);
             let is_first = access.authorities.is_empty();
-            let answer = json!({ "name": order.name, "password": password, "is_first": is_first });
+            let answer = AccessChange::Created { name: order.name.clone(), password: password.clone(), is_first };
             access.set(User { name: order.name, password: PasswordHash::of(password.as_bytes()), rights });
             if is_first {
                 access.authorities.push(authority()?);
@@ -143,13 +126,13 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
             let rights = rights_of(&order, topology)?;
             let known = access.user(&order.name).cloned().ok_or_else(|| unknown(&order.name))?;
             access.set(User { rights, ..known });
-            json!({ "name": order.name })
+            AccessChange::User { name: order.name }
         }
-        UserOrder::Remove { name, .. } if access.remove(&name) => json!({ "name": name }),
-        UserOrder::Remove { name, .. } if name == ANONYMOUS => {
+        UserOrder::Remove(RemovalOrder { name, .. }) if access.remove(&name) => AccessChange::User { name },
+        UserOrder::Remove(RemovalOrder { name, .. }) if name == ANONYMOUS => {
             return Err(refusal(StatusCode::NOT_FOUND, "anonymous access is already disabled"));
         }
-        UserOrder::Remove { name, .. } => return Err(unknown(&name)),
+        UserOrder::Remove(RemovalOrder { name, .. }) => return Err(unknown(&name)),
         order @ (UserOrder::RenewCa | UserOrder::AddCa | UserOrder::RetireCa) => {
             match (order, access.authorities.len() < AUTHORITIES_MAX) {
                 (UserOrder::RetireCa, true) => {
@@ -163,7 +146,7 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
                 // Remove the older certificate authority. By this step of the rotation, clients trust the newer one.
                 (_, false) => drop(access.authorities.remove(0)),
             }
-            json!({ "authorities": access.authorities.len() })
+            AccessChange::Authorities { count: access.authorities.len() }
         }
     };
     Ok((access, answer))
@@ -201,24 +184,25 @@ fn new_password() -> Result<String, Refusal> {
     Ok(random.iter().map(|byte| char::from(PASSWORD_CHARACTERS[usize::from(byte % 32)])).collect())
 }
 
-fn access_json(access: &Access) -> Value {
+fn user_list(access: &Access) -> UserList {
     let keyspaces = |rights: &Rights, may_write| -> Vec<String> {
         let those = rights.keyspaces.iter().filter(|right| right.may_write == may_write);
         those.map(|right| right.keyspace.clone()).collect()
     };
     let mut users: Vec<&User> = access.users.iter().collect();
     users.sort_by_key(|user| &user.name);
-    let user_json = |User { name, rights, .. }: &User| {
+    let listed = |User { name, rights, .. }: &User| {
         let (read, write) = (keyspaces(rights, false), keyspaces(rights, true));
-        json!({ "name": name, "admin": rights.admin, "monitor": rights.monitor, "read": read, "write": write })
+        ListedUser { name: name.clone(), admin: rights.admin, monitor: rights.monitor, read, write }
     };
-    json!({ "anonymous": access.allows_anonymous, "users": users.into_iter().map(user_json).collect::<Vec<_>>() })
+    UserList { anonymous: access.allows_anonymous, users: users.into_iter().map(listed).collect() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use rondo_protocol::access::{Entrance, GuardedAction, LoginError};
+    use serde_json::{Value, json};
 
     use crate::config::keyspaces::with_defaults;
     use crate::http_server::entrance_tests;
@@ -230,7 +214,7 @@ mod tests {
     }
 
     /// Carries an order out as the members do.
-    fn give(topology: &mut Topology, order: Value) -> Result<Value, u16> {
+    fn give(topology: &mut Topology, order: Value) -> Result<AccessChange, u16> {
         let order: UserOrder = serde_json::from_value(order).expect("an order");
         if is_unconfirmed(&order, &topology.access) {
             return Err(409);
@@ -246,7 +230,8 @@ mod tests {
         let mut topology = topology();
         let shop = json!({ "do": "create", "name": "shop", "read": ["prices", "carts"], "write": ["carts"] });
         let created = give(&mut topology, shop.clone()).expect("there is none yet");
-        let password = created["password"].as_str().expect("a password");
+        let AccessChange::Created { password, .. } = &created else { panic!("{created:?}") };
+        let password = password.as_str();
         assert!(password.len() == PASSWORD_LENGTH && password.bytes().all(|byte| byte.is_ascii_alphanumeric()));
         let principal = topology.access.admit(LOCAL, Some(("shop", password))).expect("it is right");
         let may = |access: &Access, action| access.allows(principal, action);
@@ -261,7 +246,7 @@ mod tests {
             may(&topology.access, GuardedAction::Write(b"prices")) && may(&topology.access, GuardedAction::Monitor)
         );
         let listed = json!({ "name": "shop", "admin": false, "monitor": true, "read": [], "write": ["*"] });
-        assert_eq!(access_json(&topology.access), json!({ "anonymous": true, "users": [listed] }));
+        assert_eq!(json_of(&user_list(&topology.access)), json!({ "anonymous": true, "users": [listed] }));
         give(&mut topology, json!({ "do": "remove", "name": "shop" })).expect("there is one");
         assert_eq!(topology.access.admit(LOCAL, Some(("shop", password))), Err(LoginError::Wrong));
     }
@@ -273,8 +258,8 @@ mod tests {
             .expect("there is none yet");
         assert_eq!(topology.access.users_of("carts"), ["shop"]);
         let topology = topology.amended(&TopologyChange::DropKeyspace { name: "carts".into() }).expect("it exists");
-        let user = &access_json(&topology.access)["users"][0];
-        assert_eq!((&user["write"], &user["read"]), (&json!([]), &json!(["*", "prices"])));
+        let user = &user_list(&topology.access).users[0];
+        assert!(user.write.is_empty() && user.read == ["*", "prices"], "{user:?}");
     }
 
     #[test]
@@ -297,8 +282,8 @@ mod tests {
     #[test]
     fn closing_a_cluster_has_to_be_confirmed_once() {
         let mut topology = topology();
-        let confirmation = confirmation_json(&topology.access);
-        assert!(confirmation["needs"] == "yes" && confirmation["users"] == json!([]), "{confirmation}");
+        let confirmation = needed_confirmation(&topology.access, Vec::new());
+        assert!(confirmation.needs == "yes" && confirmation.users.is_empty(), "{confirmation:?}");
         let close = json!({ "do": "remove", "name": "anonymous", "yes": true });
         give(&mut topology, close.clone()).expect("it is open");
         assert!(!topology.access.allows_anonymous);

@@ -18,5 +18,5 @@ mod scheduled_place;
 pub(crate) use choice::{ChosenBackup, find_backup, vanished};
 pub(crate) use common::CommonBackup;
 pub(crate) use location::Location;
-pub(crate) use record::{BackupRecord, RecordFile, age_json, age_line};
+pub(crate) use record::{BackupRecord, RecordFile, age_line, last_backup};
 pub(crate) use scheduled_place::ScheduledPlace;

@@ -10,8 +10,9 @@ use std::time::Duration;
 use indicatif::HumanDuration;
 use rondo_protocol::topology::BackupAge;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use crate::admin_api::backups::LastBackup;
 use crate::jobs::unix_millis;
 use crate::limits::BACKUP_CLOCK_AHEAD_MAX;
 
@@ -117,8 +118,8 @@ pub(crate) fn age_line(age: BackupAge) -> Option<String> {
     Some(if is_overdue(age) { format!("{last} Backups are OVERDUE: `rondo backup schedule` shows why.") } else { last })
 }
 
-pub(crate) fn age_json(age: BackupAge) -> Value {
-    json!({ "good_unix": (0 < age.good_at).then_some(age.good_at), "is_overdue": is_overdue(age), "text": age_line(age) })
+pub(crate) fn last_backup(age: BackupAge) -> LastBackup {
+    LastBackup { good_unix: (0 < age.good_at).then_some(age.good_at), is_overdue: is_overdue(age), text: age_line(age) }
 }
 
 fn is_overdue(age: BackupAge) -> bool {

@@ -19,8 +19,9 @@ use serde_json::{Value, json};
 use super::record::believed;
 use super::retention::Retention;
 use super::{BackupRecord, Location, RecordFile};
+use crate::admin_api::jobs::BackupOrder;
 use crate::jobs::calls::{CallKind, ask};
-use crate::jobs::{BackupOrder, Jobs, PruneOrder, unix_millis};
+use crate::jobs::{Ended, Jobs, PruneOrder, unix_millis};
 use crate::limits::{
     BACKUP_CLOCK_AHEAD_MAX, BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN,
 };
@@ -142,16 +143,12 @@ impl Scheduler {
     }
 
     fn follow(&mut self, job: u64, began_at: u64, status: &NodeStatus) {
-        let job = self.jobs.find(job).map(|job| job.to_json()).unwrap_or_default();
-        if job["state"] == "running" {
-            return;
-        }
+        // A job that is forgotten has ended, with an unknown result.
+        let forgotten = || Some(Ended::failed("its result is no longer known"));
+        let Some(ended) = self.jobs.find(job).map_or_else(forgotten, |job| job.ended()) else { return };
         self.running = None;
-        if job["result"]["good"] != true {
-            let missing = job["result"]["missing"].as_object().into_iter().flatten();
-            let missing = missing.map(|(member, why)| format!("{member}: {}", why.as_str().unwrap_or_default()));
-            let reasons: Vec<String> = missing.chain(job["message"].as_str().map(str::to_owned)).collect();
-            return self.note_failure(&reasons.join("; "), status);
+        if !ended.is_good_backup() {
+            return self.note_failure(&ended.backup_problems().join("; "), status);
         }
         self.note(&BackupRecord { scheduled_at: began_at, ..BackupRecord::default() });
         if let Some(schedule) = &self.schedule.1 {

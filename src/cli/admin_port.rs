@@ -18,12 +18,14 @@ use rondo_client::session::{Session, SessionError};
 use rondo_command_line::look_up;
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::{AdminPort, ErrorCode};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
+use super::admin_client::{Answered, call};
 use super::target::node_addresses;
 use super::text::parse_address;
-use super::{Exit, Failure, Outcome, show};
-use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder};
+use super::{Exit, Failure, Outcome};
+use crate::admin_api::Route;
+use crate::admin_api::status::STATUS;
 use crate::cli::http_client::{self, AdminAddress, SOCKET_REMEDY};
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, GREETING_WITHIN};
 
@@ -63,16 +65,19 @@ pub(crate) struct NodeOrder<T: clap::Args> {
 }
 
 impl AdminTarget {
-    /// Sends a cluster-wide admin command, and prints the response. With `--json` it prints the JSON; otherwise the
-    /// callback `text` formats it.
-    pub(super) fn order(
+    /// Sends a request to the node, and returns its answer.
+    pub(super) fn call<Q, A: DeserializeOwned>(&self, route: &Route<Q, A>, request: Q) -> Result<Answered<A>, Failure> {
+        call(&self.admin.find()?, route, request)
+    }
+
+    /// Sends a request to the node, and prints its answer: the JSON with `--json`, and otherwise the output of `text`.
+    pub(super) fn order<Q, A: DeserializeOwned>(
         &self,
-        order: &ClusterOrder,
-        text: impl FnOnce(&mut dyn Write, &Value) -> io::Result<()>,
+        route: &Route<Q, A>,
+        request: Q,
+        text: impl FnOnce(&mut dyn Write, &A) -> io::Result<()>,
     ) -> Outcome {
-        let order = serde_json::to_value(order).expect("orders are plain values");
-        let answer = http_client::order(&self.admin.find()?, CLUSTER_PATH, &order)?;
-        show(self.json, &answer, |out| text(out, &answer))
+        self.call(route, request)?.show(self.json, text)
     }
 }
 
@@ -122,8 +127,7 @@ pub(super) fn installed_client_address() -> Option<String> {
 }
 
 fn client_address_at(socket: &Path) -> Option<String> {
-    let status = http_client::get_json(&AdminAddress::Socket(socket.to_owned()), "/status").ok()?;
-    status["advertised"].as_str().map(str::to_owned)
+    Some(call(&AdminAddress::Socket(socket.to_owned()), &STATUS, ()).ok()?.value.advertised)
 }
 
 /// Chooses between the admin port and the admin socket of the locally installed node. Prefers `port`, and falls back to
@@ -363,7 +367,9 @@ mod tests {
         let listener = UnixListener::bind(&path).expect("a socket");
         std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
-            let (_, body) = (stream.read(&mut [0; 1024]), r#"{"advertised":"10.0.0.1:7600"}"#);
+            let mut status: serde_json::Value = crate::admin_api::tests::released_answer("GET /status");
+            status["advertised"] = "10.0.0.1:7600".into();
+            let (_, body) = (stream.read(&mut [0; 1024]), status.to_string());
             write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).expect("an answer");
         });
         assert_eq!(client_address_at(&path).as_deref(), Some("10.0.0.1:7600"));

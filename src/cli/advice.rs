@@ -3,10 +3,10 @@
 use std::io::{self, Write};
 
 use indicatif::HumanBytes;
-use serde_json::Value;
 
-use super::Fields;
-use super::cluster::table;
+use super::Table;
+use super::table::cells;
+use crate::admin_api::cluster::{Advice, AdviceReport};
 
 pub(super) const HELP: &str = "Example:
   rondo cluster advise
@@ -14,25 +14,25 @@ pub(super) const HELP: &str = "Example:
 The node measures its own CPU load for a second and its disk usage, and assumes that the other nodes are similar.
 Run this under normal load, and against several nodes if they differ in size.";
 
-pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
-    let shares = |of: &Value| {
-        ["core_share", "disk_share"].map(|share| format!("{:.0} %", of[share].as_f64().unwrap_or(0.0) * 100.0))
-    };
-    let (name, newcomer) = (said.text("node"), &said["newcomer"]);
-    let advice = match said.text("advice") {
-        "add" => "Add a node: when one node is down, the others must take over its load.",
-        "remove" => "The cluster could run with one node fewer.",
-        _ => "The cluster has the right number of nodes.",
+pub(super) fn print(out: &mut dyn Write, report: &AdviceReport) -> io::Result<()> {
+    let percent = |share: f64| format!("{:.0} %", share * 100.0);
+    let (name, newcomer) = (&report.node, &report.newcomer);
+    let advice = match report.advice {
+        Advice::Add => "Add a node: when one node is down, the others must take over its load.",
+        Advice::Remove => "The cluster could run with one node fewer.",
+        Advice::Stay => "The cluster has the right number of nodes.",
     };
     writeln!(out, "{advice}")?;
-    let [core, disk] = shares(said);
+    let [core, disk] = [report.core_share, report.disk_share].map(percent);
     writeln!(
         out,
         "The busiest core of {name} is busy {core} of the time, and its files use {disk} of its disk space."
     )?;
-    let [core, disk] = shares(newcomer);
-    let rack = newcomer["rack"].as_str().unwrap_or("a new rack");
-    let bytes = HumanBytes(newcomer.number("bytes"));
+    let [core, disk] = [newcomer.core_share, newcomer.disk_share].map(percent);
+    let (rack, bytes) = (newcomer.rack.as_deref().unwrap_or("a new rack"), HumanBytes(newcomer.bytes));
     writeln!(out, "With one more node, in {rack}, that would be {core} and {disk}; about {bytes} would move:")?;
-    writeln!(out, "{}", table("name kept_vnodes kept_vnodes_then", newcomer.list("members")))
+    let table = Table::of(["name", "kept vnodes", "kept vnodes then"], &newcomer.members, |member| {
+        cells![member.name, member.kept_vnodes, member.kept_vnodes_then]
+    });
+    writeln!(out, "{table}")
 }

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::users::known;
-use super::{AdminTarget, Exit, Failure, Fields, Outcome, show};
-use crate::cli::http_client::{self, AdminAddress};
-use crate::http_server::USERS_PATH;
+use super::admin_client::{call, send};
+use super::{AdminTarget, Exit, Failure, Outcome, show};
+use crate::admin_api::Route;
+use crate::admin_api::users::{ADD_CA, CA, ChangedAuthorities, RENEW_CA, RETIRE_CA};
+use crate::cli::http_client::AdminAddress;
 use crate::limits::HTTP_WITHIN;
 
-const CA_PATH: &str = "/admin/ca";
 /// How often to poll a node for its certificate authorities after a change. A node learns of new ones within a few
 /// milliseconds.
 const CA_LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -49,9 +49,8 @@ pub(crate) struct CaArguments {
 
 pub(super) fn ca(CaArguments { add, retire, renew, out, target }: &CaArguments) -> Outcome {
     let admin = target.admin.find()?;
-    let order =
-        [(add, "add_ca"), (retire, "retire_ca"), (renew, "renew_ca")].into_iter().find(|(is_said, _)| **is_said);
-    let pem = order.map_or_else(|| read_ca(&admin), |(_, order)| change_ca(&admin, order))?;
+    let order = [(add, ADD_CA), (retire, RETIRE_CA), (renew, RENEW_CA)].into_iter().find(|(is_said, _)| **is_said);
+    let pem = order.map_or_else(|| read_ca(&admin), |(_, order)| change_ca(&admin, &order))?;
     if let Some(path) = out {
         let failed = |error| {
             format!(
@@ -82,21 +81,20 @@ fn replace(path: &Path, content: &str) -> io::Result<()> {
 }
 
 fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
-    let answer = known(admin, http_client::get(admin, CA_PATH)?)?;
+    let answer = send(admin, &CA, ())?.http;
     if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
 }
 
 /// Adds or retires a certificate authority (CA), waits until the node serves the new CA certificates, and returns them
 /// as PEM. Without the wait, the user could save the old certificates, and clients using them would later be locked
 /// out.
-fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
-    let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": order }))?)?;
-    let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");
+fn change_ca(admin: &AdminAddress, order: &Route<(), ChangedAuthorities>) -> Result<String, Failure> {
+    let wanted = call(admin, order, ())?.value.authorities;
     let renewed_at = Instant::now();
     while renewed_at.elapsed() < HTTP_WITHIN {
         let pem = read_ca(admin)?;
         // The node has applied the change once it returns the expected number of CA certificates.
-        if pem.matches("-----BEGIN CERTIFICATE-----").count() as u64 == wanted {
+        if pem.matches("-----BEGIN CERTIFICATE-----").count() == wanted {
             return Ok(pem);
         }
         std::thread::sleep(CA_LOOK_INTERVAL);

@@ -2,27 +2,27 @@
 
 use std::io::Write;
 use std::net::IpAddr;
-use std::time::Duration;
 
-use indicatif::HumanDuration;
 use rondo_client::blocking::Client;
 use rondo_protocol::ring::RingShare;
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::wire::TopologyNode;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::admin_client::{Answered, call};
 use super::admin_port::{find, find_all, socket_instead};
+use super::node_status::print_details;
 use super::survey::{Answer, Survey};
+use super::table::{cells, or_unknown, percent};
 use super::target::node_addresses;
 use super::text::parse_address;
 use super::users::lets_anonymous_in;
-use super::{Exit, Failure, Fields, Outcome, Table, Target, show};
-use crate::admin::status::sync_json;
-use crate::backups::{age_json, age_line};
+use super::{Exit, Failure, Outcome, Table, Target, show};
+use crate::admin::status::sync_report;
+use crate::admin_api::status::{NodeReport, STATUS};
+use crate::backups::{age_line, last_backup};
 use crate::behind::behind;
 use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
-use crate::limits::SWEEP_WAITS_SECONDS;
 use crate::quorums::can_lose;
 use crate::summary::Summary;
 
@@ -71,7 +71,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let object = json!({
         "summary": summary, "epoch": epoch, "vnodes_below_quorum": below_quorum, "nodes": &nodes,
         "spare_nodes": availability.spare_nodes, "has_spare_rack": availability.has_spare_rack,
-        "anonymous": anonymous, "backup": age_json(backup),
+        "anonymous": anonymous, "backup": last_backup(backup),
     });
     show(target.json, &object, |out| {
         print(out, &summary)?;
@@ -82,8 +82,12 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
             writeln!(out, "{OPEN}")?;
         }
         let mut table = Table::new(["name", "rack", "address", "version", "shards", "answers", "in sync"]);
-        for (node, (_, answer)) in nodes.iter().zip(survey.members()) {
+        for (node, answer) in survey.members() {
             let unknown = || "not known".to_owned();
+            let version = match answer {
+                Answer::Direct { version, .. } => version.clone(),
+                Answer::ByGossip { .. } | Answer::None { .. } => unknown(),
+            };
             let (answer, sync) = match answer {
                 Answer::Direct { time, report, .. } => {
                     (format!("in {time:.1?}"), behind(report.sync).unwrap_or_else(|| "yes".to_owned()))
@@ -91,8 +95,8 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
                 Answer::ByGossip { reason, .. } => (format!("only to members: {reason}"), unknown()),
                 Answer::None { reason } => (format!("no: {reason}"), unknown()),
             };
-            let known = ["name", "rack", "address", "version", "shards"].map(|field| cell(node, field));
-            table.add_row(known.into_iter().chain([answer, sync]));
+            let (address, shards) = (or_unknown(node.client_addr.as_deref()), or_unknown(node.shards));
+            table.add_row(cells![node.name, node.rack, address, version, shards, answer, sync]);
         }
         writeln!(out, "{table}")?;
         age_line(backup).map_or(Ok(()), |line| writeln!(out, "{line}"))
@@ -113,7 +117,7 @@ fn node_json(node: &TopologyNode, answer: &Answer) -> Value {
         "version": direct.map(|(_, version, _)| version),
         "shards": node.shards,
         "round_trip_us": direct.map(|(time, ..)| time.as_micros() as u64),
-        "sync": direct.map(|(.., report)| sync_json(report.sync)),
+        "sync": direct.map(|(.., report)| sync_report(report.sync)),
         "troubles": direct.map(|(.., report)| report.troubles.iter().map(Trouble::word).collect::<Vec<_>>()),
         "reason": reason,
     })
@@ -121,10 +125,11 @@ fn node_json(node: &TopologyNode, answer: &Answer) -> Value {
 
 /// Prints the status of the cluster as one node sees it.
 fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
-    let mut status = http_client::get_json(admin, "/status")?;
-    status["anonymous"] = lets_anonymous_in(admin).into();
-    show(is_json, &status, |out| describe_node(out, &status))?;
-    Ok(if status["summary"]["is_well"] == true { Exit::Done } else { Exit::Unwell })
+    let Answered { value: node, mut json } = call(admin, &STATUS, ())?;
+    let anonymous = lets_anonymous_in(admin);
+    json["anonymous"] = anonymous.into();
+    show(is_json, &json, |out| describe_node(out, &node, anonymous))?;
+    Ok(if node.summary.is_well { Exit::Done } else { Exit::Unwell })
 }
 
 /// Fallback for `rondo status` after the client connection has failed with `failure`. Queries the locally installed
@@ -183,8 +188,12 @@ pub(crate) fn ring(target: &Target) -> Outcome {
     let epoch = routing.epoch();
     let object = json!({ "epoch": epoch, "vnodes": vnodes, "imbalance": imbalance, "nodes": &nodes });
     show(target.json, &object, |out| {
-        let fields = "name rack id owned_vnodes owned_share imbalance kept_vnodes";
-        writeln!(out, "{}", table(fields, &nodes))?;
+        let heading = ["name", "rack", "id", "owned vnodes", "owned share", "imbalance", "kept vnodes"];
+        let table = Table::of(heading, routing.nodes().iter().zip(&shares), |(node, share)| {
+            let (owned, imbalance) = (share.owned, format!("{:+.1} %", off(share.owned) * 100.0));
+            cells![node.name, node.rack, node.id, owned, percent(owned as f64 / vnodes as f64), imbalance, share.held]
+        });
+        writeln!(out, "{table}")?;
         let off = imbalance * 100.0;
         writeln!(
             out,
@@ -213,81 +222,13 @@ pub(crate) fn ping(target: &Target) -> Outcome {
     Ok(exit)
 }
 
-fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
-    if let Ok(summary) = Summary::deserialize(&status["summary"]) {
-        print(out, &summary)?;
-    }
-    if status["anonymous"] == true && is_beyond_loopback(status.text("listen")) {
+/// `anonymous` is true if the node lets clients in without a login.
+fn describe_node(out: &mut dyn Write, node: &NodeReport, anonymous: Option<bool>) -> std::io::Result<()> {
+    print(out, &node.summary)?;
+    if anonymous == Some(true) && is_beyond_loopback(&node.listen) {
         writeln!(out, "{OPEN}")?;
     }
-    status["backup"]["text"].as_str().map_or(Ok(()), |line| writeln!(out, "{line}"))?;
-    status.words("warnings").iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
-    let node = "name rack version commit phase uptime_seconds incarnation listen peer_listen";
-    writeln!(out, "{}", table(node, [status]))?;
-    let requests = "shard core connections requests/gets requests/puts requests/deletes requests/replies_refused \
-                    requests/replies_unknown requests/in_flight";
-    let space = "shard store/log_disk_bytes store/store_disk_bytes store/live_bytes store/memtable_bytes \
-                 store/cache_bytes store/filter_bytes store/checkpoint_age_seconds";
-    let peers = "name rack peer_address client_address is_up shards_linked phi";
-    let members = "name standing said/age_seconds said/requests_per_second said/in_flight said/clock_ahead_millis \
-                   said/wounded_vnodes said/pairs_behind said/hint_bytes";
-    for (list, fields) in [("shards", requests), ("shards", space), ("peers", peers), ("peers", members)] {
-        writeln!(out, "{}", table(fields, status.list(list)))?;
-    }
-    for (place, words) in
-        [("/unready_reason", "not ready: "), ("/missing_replicas", ""), ("/sync/behind", "not in sync: ")]
-    {
-        let said = status.pointer(place).and_then(Value::as_str);
-        said.map_or(Ok(()), |reason| writeln!(out, "{words}{reason}"))?;
-    }
-    print_sweeps(out, &status["sweeps"])?;
-    let anonymous = status.list("anonymous_clients");
-    if !anonymous.is_empty() {
-        writeln!(out, "clients without a login in the last hour:")?;
-        writeln!(out, "{}", table("address name seconds_ago=seen_seconds_ago", anonymous))?;
-    }
-    if status["sync"]["is_in_sync"] == true { writeln!(out, "in sync") } else { Ok(()) }
-}
-
-/// Prints the nodes that have been blocking the removal of tombstones for a long time.
-pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Result<()> {
-    let long = |blocker: &&Value| SWEEP_WAITS_SECONDS <= blocker.number("seconds");
-    for blocker in sweeps.list("waits_for").iter().filter(long) {
-        let (name, time) = (blocker.text("name"), HumanDuration(Duration::from_secs(blocker.number("seconds"))));
-        writeln!(out, "tombstones are not purged yet: waiting for {name} for {time}")?;
-    }
-    Ok(())
-}
-
-/// Builds a table with one line for each JSON object in `rows`. `fields` is a space-separated list of the JSON fields
-/// to show as columns. A column is headed by its field's name, unless the field is written as `field=heading`.
-pub(super) fn table<'a>(fields: &str, rows: impl IntoIterator<Item = &'a Value>) -> Table {
-    let column = |field: &'_ str| match field.split_once('=') {
-        Some((place, heading)) => (place.to_owned(), heading.replace('_', " ")),
-        None => {
-            let name = field.rsplit('/').next().unwrap_or(field).replace("_bytes", "_MiB");
-            (field.to_owned(), name.trim_end_matches("_seconds").replace('_', " "))
-        }
-    };
-    let (places, heading): (Vec<String>, Vec<String>) = fields.split(' ').map(column).unzip();
-    let mut table = Table::new(heading);
-    rows.into_iter().for_each(|row| table.add_row(places.iter().map(|place| cell(row, place))));
-    table
-}
-
-/// Formats a JSON field as a table cell. The suffix of the field's name determines the unit.
-fn cell(row: &Value, field: &str) -> String {
-    let value = row.pointer(&format!("/{field}")).unwrap_or(&Value::Null);
-    let is_in = |unit: &str| value.is_number() && field.ends_with(unit);
-    match value {
-        Value::Null => "not known".to_owned(),
-        Value::String(text) => text.clone(),
-        _ if is_in("_bytes") => value.as_u64().unwrap_or_default().div_ceil(1 << 20).to_string(),
-        _ if is_in("_seconds") => format!("{value} s"),
-        _ if is_in("share") => format!("{:.1} %", value.as_f64().unwrap_or_default() * 100.0),
-        _ if is_in("imbalance") => format!("{:+.1} %", value.as_f64().unwrap_or_default() * 100.0),
-        value => value.to_string(),
-    }
+    print_details(out, node)
 }
 
 #[cfg(test)]
@@ -298,7 +239,9 @@ mod tests {
     fn a_node_that_others_reach_without_a_login_is_said_to_be_open() {
         let told = |listen: &str, anonymous: Option<bool>| {
             let mut text = Vec::new();
-            describe_node(&mut text, &json!({ "listen": listen, "anonymous": anonymous })).expect("memory takes it");
+            let node =
+                NodeReport { listen: listen.to_owned(), ..crate::admin_api::tests::released_answer("GET /status") };
+            describe_node(&mut text, &node, anonymous).expect("memory takes it");
             String::from_utf8_lossy(&text).contains("rondo user remove anonymous")
         };
         assert!(told("0.0.0.0:7600", Some(true)) && told("[2001:db8::1]:7600", Some(true)));

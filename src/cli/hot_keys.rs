@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::admin_client::call;
 use super::admin_port::find_all;
 use super::text::{key_text, parse_address, parse_base64};
-use super::{Exit, Fields, Outcome, Table, eprint_line, show};
-use crate::cli::http_client::{self, AdminAddress};
+use super::{Exit, Outcome, Table, eprint_line, show};
+use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
+use crate::cli::http_client::AdminAddress;
 
 pub(super) const HELP: &str = "Examples:
   rondo hotkeys                                                    # one node, on this machine
@@ -37,22 +39,22 @@ pub(crate) struct HotKeysArguments {
 }
 
 /// The request statistics of one hot key, summed over all nodes.
-#[derive(Debug, Default)]
-struct Told {
+#[derive(Debug)]
+struct Told<'a> {
     requests_per_second: f64,
     /// The shards that reported the hot key, busiest first. Each entry holds the requests per second, and the shard's
     /// name as `NODE/SHARD`.
     owners: Vec<(f64, String)>,
-    key: Value,
+    key: &'a HotKeyRate,
 }
 
 /// Runs `rondo hotkeys`: asks every given node for its most requested keys, and sums their request rates. The exit code
 /// is `Refused` if a node does not answer.
 pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let nodes = find_all(&arguments.admin, &arguments.addr)?;
-    let asked = nodes.into_iter().map(|admin| http_client::get_json(&admin?, "/hotkeys"));
+    let asked = nodes.into_iter().map(|admin| call(&admin?, &HOT_KEYS, ()).map(|answer| answer.value));
     let (answers, failures): (Vec<_>, Vec<_>) = asked.partition(Result::is_ok);
-    let answers: Vec<Value> = answers.into_iter().flatten().collect();
+    let answers: Vec<HotKeysReport> = answers.into_iter().flatten().collect();
     let exit = if failures.is_empty() { Exit::Done } else { Exit::Refused };
     failures.into_iter().filter_map(Result::err).for_each(|failure| eprint_line(format!("rondo: {}", failure.message)));
     if answers.is_empty() {
@@ -61,8 +63,8 @@ pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let (all, mut keys) = merge(&answers);
     keys.truncate(arguments.top);
     let object = json!({
-        "window_seconds": answers[0]["window_seconds"],
-        "nodes": answers.iter().map(|answer| &answer["node"]).collect::<Vec<_>>(),
+        "window_seconds": answers[0].window_seconds,
+        "nodes": answers.iter().map(|answer| &answer.node).collect::<Vec<_>>(),
         "requests_per_second": all,
         "keys": keys.iter().map(|told| key_json(told, all)).collect::<Vec<_>>(),
     });
@@ -81,8 +83,8 @@ pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
             let owners: Vec<&str> = told.owners.iter().map(|(_, owner)| owner.as_str()).collect();
             let (rate, share) = (told.requests_per_second, told.requests_per_second / all * 100.0);
             table.add_row([
-                key_text(&parse_base64(told.key.text("key_base64")).unwrap_or_default()),
-                key_text(told.key.text("keyspace").as_bytes()),
+                key_text(&parse_base64(&told.key.key_base64).unwrap_or_default()),
+                key_text(told.key.keyspace.as_bytes()),
                 format!("{rate:.1}"),
                 format!("{share:.1} %"),
                 owners.join(", "),
@@ -95,29 +97,27 @@ pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
 
 /// Merges the hot-key reports of several nodes. Returns the total request rate of those nodes, and each key with its
 /// summed rate, hottest first.
-fn merge(answers: &[Value]) -> (f64, Vec<Told>) {
-    let rate_of = |value: &Value| value["requests_per_second"].as_f64().unwrap_or_default();
-    let mut all: BTreeMap<(String, String), Told> = BTreeMap::new();
+fn merge(answers: &[HotKeysReport]) -> (f64, Vec<Told<'_>>) {
+    let mut all = BTreeMap::new();
     for answer in answers {
-        for key in answer.list("keys") {
-            let name = (key["keyspace"].to_string(), key["key_base64"].to_string());
-            let told = all.entry(name).or_default();
-            told.owners.push((rate_of(key), format!("{}/{}", answer.text("node"), key["shard"])));
-            told.requests_per_second += rate_of(key);
-            told.key = key.clone();
+        for key in &answer.keys {
+            let unseen = Told { requests_per_second: 0.0, owners: Vec::new(), key };
+            let told = all.entry((&key.keyspace, &key.key_base64)).or_insert(unseen);
+            told.owners.push((key.requests_per_second, format!("{}/{}", answer.node, key.shard)));
+            told.requests_per_second += key.requests_per_second;
         }
     }
-    let mut keys: Vec<Told> = all.into_values().collect();
+    let mut keys: Vec<Told<'_>> = all.into_values().collect();
     keys.iter_mut().for_each(|told| told.owners.sort_by(|(one, _), (other, _)| other.total_cmp(one)));
     keys.sort_by(|one, other| other.requests_per_second.total_cmp(&one.requests_per_second));
-    (answers.iter().map(rate_of).sum(), keys)
+    (answers.iter().map(|answer| answer.requests_per_second).sum(), keys)
 }
 
-fn key_json(told: &Told, all: f64) -> Value {
+fn key_json(told: &Told<'_>, all: f64) -> Value {
     json!({
-        "keyspace": told.key["keyspace"],
-        "key": told.key["key"],
-        "key_base64": told.key["key_base64"],
+        "keyspace": told.key.keyspace,
+        "key": told.key.key,
+        "key_base64": told.key.key_base64,
         "requests_per_second": told.requests_per_second,
         "share": told.requests_per_second / all,
         "owners": told.owners.iter().map(|(_, owner)| owner).collect::<Vec<_>>(),
@@ -130,10 +130,19 @@ mod tests {
 
     #[test]
     fn what_several_nodes_say_of_a_key_is_added_up_and_the_busiest_owner_comes_first() {
-        let key = |key: &str, rate: f64, shard: u16| json!({ "keyspace": "default", "key_base64": key, "requests_per_second": rate, "shard": shard });
+        let key = |base64: &str, requests_per_second, shard| {
+            let (keyspace, key_base64) = ("default".to_owned(), base64.to_owned());
+            HotKeyRate { keyspace, key: None, key_base64, requests_per_second, share: 0.0, shard }
+        };
+        let answer = |node: &str, requests_per_second, keys| HotKeysReport {
+            node: node.to_owned(),
+            window_seconds: 60,
+            requests_per_second,
+            keys,
+        };
         let answers = [
-            json!({ "node": "n1", "requests_per_second": 100.0, "keys": [key("YQ==", 30.0, 0), key("Yg==", 20.0, 1)] }),
-            json!({ "node": "n2", "requests_per_second": 60.0, "keys": [key("Yg==", 40.0, 3)] }),
+            answer("n1", 100.0, vec![key("YQ==", 30.0, 0), key("Yg==", 20.0, 1)]),
+            answer("n2", 60.0, vec![key("Yg==", 40.0, 3)]),
         ];
         let (all, keys) = merge(&answers);
         assert_eq!((all, keys.len()), (160.0, 2));

@@ -27,7 +27,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 use crate::cli::{Exit, Failure};
-use crate::limits::{HTTP_ANSWER_BYTES_MAX, HTTP_WITHIN, ORDER_WITHIN};
+use crate::limits::{HTTP_ANSWER_BYTES_MAX, HTTP_WITHIN};
 
 /// The address of an admin port.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,7 +63,7 @@ const CA_FILE: &str = "the CA file that `rondo cluster ca` prints: set RONDO_CAC
 /// The client name that this program sends, and that nodes show in their client lists.
 const NAME: &str = concat!("rondo/", env!("CARGO_PKG_VERSION"));
 
-const UNAUTHORIZED: u16 = 401;
+pub(super) const UNAUTHORIZED: u16 = 401;
 
 impl AdminAddress {
     /// Creates the address of an admin port on TCP. `host` is the server's name or IP address as the user typed it, and
@@ -105,58 +105,14 @@ pub(crate) fn get(server: &AdminAddress, path: &str) -> Result<HttpAnswer, Failu
     exchange(server, &login, request, HTTP_WITHIN)?.map_err(|error| unreachable(server, &error))
 }
 
-/// Gets `path` from `server`, and parses it as JSON.
-pub(crate) fn get_json(server: &AdminAddress, path: &str) -> Result<Value, Failure> {
-    json_of(server, get(server, path)?)
-}
-
-/// Parses a successful answer as JSON, and turns any other answer into a failure.
-pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value, Failure> {
-    let json = if answer.status == 200 { serde_json::from_str(&answer.body).ok() } else { None };
-    json.ok_or_else(|| match answer {
-        HttpAnswer { status: UNAUTHORIZED, .. } => refused(server, &answer),
-        HttpAnswer { status, body } => {
-            Failure::new(Exit::Refused, format!("{server} answers {status}: {}", body.trim()))
-        }
-    })
-}
-
-/// Posts a command to `path`. Without an answer within [`ORDER_WITHIN`], the outcome is unknown.
-pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<HttpAnswer, Failure> {
-    post_within(server, path, order, ORDER_WITHIN)
-}
-
-/// Like [`post`], for a command that may take longer.
-pub(crate) fn post_within(
-    server: &AdminAddress,
-    path: &str,
-    order: &Value,
-    within: Duration,
-) -> Result<HttpAnswer, Failure> {
+/// Posts a command to `path`. Without an answer in the time `within`, the outcome is unknown.
+pub(super) fn post(server: &AdminAddress, path: &str, order: &Value, within: Duration) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::POST, path, server, &login, Some(order))?;
     let unknown =
         |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
     let answer = exchange(server, &login, request, within)?;
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
-}
-
-/// Posts a command, and returns its JSON result or the failure.
-pub(crate) fn order(server: &AdminAddress, path: &str, order: &Value) -> Result<Value, Failure> {
-    let answer = post(server, path, order)?;
-    outcome_of(server, &answer)
-}
-
-/// Converts the HTTP response to an admin command into its JSON result, or into a failure with the matching exit code.
-pub(crate) fn outcome_of(server: &AdminAddress, answer: &HttpAnswer) -> Result<Value, Failure> {
-    let said = answer.body.trim();
-    match answer.status {
-        200 | 202 => Ok(serde_json::from_str(&answer.body).unwrap_or(Value::Null)),
-        400 => Err(Failure::new(Exit::BadInput, said)),
-        504 => Err(Failure::new(Exit::Unknown, said)),
-        UNAUTHORIZED => Err(refused(server, answer)),
-        _ => Err(Failure::new(Exit::Refused, said)),
-    }
 }
 
 /// True if `server` requires a login.
@@ -167,7 +123,7 @@ pub(crate) fn needs_login(server: &AdminAddress) -> bool {
 }
 
 /// Builds the command failure for a 401 response, which means a wrong or missing login.
-fn refused(server: &AdminAddress, HttpAnswer { body, .. }: &HttpAnswer) -> Failure {
+pub(super) fn refused(server: &AdminAddress, HttpAnswer { body, .. }: &HttpAnswer) -> Failure {
     let said = format!("{server}: {}", body.trim());
     let has_user = login().is_ok_and(|login| login.user().is_some());
     Failure::new(Exit::Refused, if has_user { said } else { format!("{said}\n  {LOGIN_REMEDY}") })

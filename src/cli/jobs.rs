@@ -5,10 +5,17 @@ use std::io::{self, Write};
 use std::time::Instant;
 
 use indicatif::HumanBytes;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
-use super::{AdminTarget, Exit, Failure, Fields, Outcome, bar_of, eprint_line, show};
-use crate::cli::http_client::{self, AdminAddress};
+use super::admin_client::{call, send};
+use super::{AdminTarget, Exit, Failure, Outcome, bar_of, eprint_line, show};
+use crate::admin_api::jobs::{
+    AcceptedJob, CANCEL_JOB, JOBS, JobReport, JobState, REPAIR, RepairOrder, RepairResult, SCRUB, ScrubOrder,
+    ScrubResult,
+};
+use crate::admin_api::{Route, decode};
+use crate::cli::http_client::AdminAddress;
 use crate::limits::{JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::signals::{self, Hangup};
 
@@ -55,51 +62,54 @@ pub(crate) struct RepairArguments {
 
 /// Runs a scrub, in which a node verifies all its stored data.
 pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
-    let order = json!({ "share_percent": arguments.share });
-    arguments.job.perform("/admin/scrub", &order, "state", |out, result| {
-        let bytes = HumanBytes(result.number("bytes"));
-        let (objects, files, damaged) = (&result["objects"], &result["files"], &result["damaged"]);
-        writeln!(out, "{objects} objects and {files} files, {bytes}: {damaged} damaged places")?;
-        let mut damage = result.list("damage").iter();
-        damage.try_for_each(|damage| writeln!(out, "  {}: {}", damage.text("place"), damage.text("what")))
+    let order = ScrubOrder { share_percent: Some(arguments.share) };
+    arguments.job.perform(&SCRUB, order, "state", |out, result: &ScrubResult| {
+        let ScrubResult { objects, files, bytes, damaged, damage } = result;
+        writeln!(out, "{objects} objects and {files} files, {}: {damaged} damaged places", HumanBytes(*bytes))?;
+        damage.iter().try_for_each(|damage| writeln!(out, "  {}: {}", damage.place, damage.what))
     })
 }
 
 /// Runs a repair, in which a node compares its keys with the other replicas.
 pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
-    let order = json!({ "keyspace": arguments.keyspace, "node": arguments.node });
-    arguments.job.perform("/admin/repair", &order, "compared", |out, result| {
-        if let Some(comparisons) = result["comparisons"].as_u64() {
-            let seconds = result["seconds"].as_f64().unwrap_or_default();
+    let order = RepairOrder { keyspace: arguments.keyspace.clone(), node: arguments.node.clone() };
+    arguments.job.perform(&REPAIR, order, "compared", |out, result: &RepairResult| {
+        if let Some(comparisons) = result.comparisons {
+            let seconds = result.seconds;
             writeln!(out, "{comparisons} comparisons of a virtual node with another replica, in {seconds:.1} s")?;
         }
-        writeln!(out, "{} objects fetched, {}", result["objects"], HumanBytes(result.number("bytes")))
+        writeln!(out, "{} objects fetched, {}", result.objects, HumanBytes(result.bytes))
     })
 }
 
 impl AdminTarget {
-    /// Starts a job on the node, waits for it to end, and prints the outcome. The job is started by posting `order` to
-    /// `path`.
+    /// Starts a job on the node, waits for it to end, and prints the outcome.
     ///
     /// With `--json`, the output includes a boolean success field, whose name is given by `word`. Otherwise the
     /// callback `text` formats the result.
-    pub(super) fn perform(
+    pub(super) fn perform<Q, R: DeserializeOwned>(
         &self,
-        path: &str,
-        order: &Value,
+        route: &Route<Q, AcceptedJob>,
+        order: Q,
         word: &str,
-        text: impl FnOnce(&mut dyn Write, &Value) -> io::Result<()>,
+        text: impl FnOnce(&mut dyn Write, &R) -> io::Result<()>,
     ) -> Outcome {
-        let job = follow(&self.admin.find()?, path, order)?;
-        let exit = match job.text("state") {
-            "done" => Exit::Done,
-            "damaged" => Exit::Damaged,
-            "cancelled" => Exit::Interrupted,
-            _ => Exit::Failed,
+        let admin = self.admin.find()?;
+        let JobReport { id, state, message, result, .. } = follow(&admin, route, order)?;
+        let exit = match state {
+            JobState::Done => Exit::Done,
+            JobState::Damaged => Exit::Damaged,
+            JobState::Cancelled => Exit::Interrupted,
+            JobState::Failed | JobState::Running => Exit::Failed,
         };
-        let (message, result) = (job.text("message"), &job["result"]);
+        let invalid = |why| {
+            let what = format!("the answer of {admin} to GET {} has an invalid result for job {id}: {why}", JOBS.path);
+            Failure::new(Exit::Unknown, what)
+        };
+        let typed: Option<R> =
+            result.as_ref().map(|result| decode(&result.to_string())).transpose().map_err(invalid)?;
         let object = json!({ word: exit == Exit::Done, "message": message, "result": result });
-        show(self.json, &object, |out| if result.is_null() { Ok(()) } else { text(out, result) })?;
+        show(self.json, &object, |out| typed.map_or(Ok(()), |result| text(out, &result)))?;
         if !message.is_empty() && !self.json {
             eprint_line(format!("rondo: {message}"));
         }
@@ -107,26 +117,25 @@ impl AdminTarget {
     }
 }
 
-/// Starts a job with a POST to `path`, and polls until it ends. Returns the node's final report of the job.
-fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Failure> {
+/// Starts a job, and polls until it ends. Returns the node's final report of the job.
+fn follow<Q>(admin: &AdminAddress, route: &Route<Q, AcceptedJob>, order: Q) -> Result<JobReport, Failure> {
     let stop = signals::listen(Hangup::Ends)?;
-    let begun = http_client::order(admin, path, order)?;
-    let id = &begun["job"];
+    let id = call(admin, route, order)?.value.job;
     let bar = bar_of(BAR_STEPS, "{bar:40} {percent} % {msg}, {elapsed}");
     bar.enable_steady_tick(JOB_LOOK_INTERVAL);
     let mut heard_at = Instant::now();
     loop {
         if stop.recv_timeout(JOB_LOOK_INTERVAL).is_ok() {
             eprint_line("cancelling the job; press Ctrl-C again to exit without waiting for it");
-            http_client::post(admin, &format!("/admin/jobs/{id}/cancel"), &Value::Null)?;
+            send(admin, &CANCEL_JOB, id)?;
         }
         match look(admin, id) {
             Ok(job) => {
                 heard_at = Instant::now();
-                let progress = &job["progress"];
-                bar.set_position((progress["share"].as_f64().unwrap_or_default() * BAR_STEPS as f64) as u64);
-                bar.set_message(format!("{} keys, {}", progress["keys"], HumanBytes(progress.number("bytes"))));
-                if job["state"] != "running" {
+                let progress = &job.progress;
+                bar.set_position((progress.share * BAR_STEPS as f64) as u64);
+                bar.set_message(format!("{} keys, {}", progress.keys, HumanBytes(progress.bytes)));
+                if job.state != JobState::Running {
                     bar.finish_and_clear();
                     return Ok(job);
                 }
@@ -137,9 +146,7 @@ fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Fail
     }
 }
 
-fn look(admin: &AdminAddress, id: &Value) -> Result<Value, Failure> {
-    let jobs = http_client::get_json(admin, "/admin/jobs")?;
-    let job = jobs.list("jobs").iter().find(|job| job["id"] == *id);
-    let unknown = || format!("{admin} has no job {id}: was the node restarted?");
-    job.cloned().ok_or_else(|| Failure::new(Exit::Refused, unknown()))
+fn look(admin: &AdminAddress, id: u64) -> Result<JobReport, Failure> {
+    let job = call(admin, &JOBS, ())?.value.jobs.into_iter().find(|job| job.id == id);
+    job.ok_or_else(|| Failure::new(Exit::Refused, format!("{admin} has no job {id}: was the node restarted?")))
 }

@@ -5,11 +5,14 @@ use std::io::{self, Write};
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
-use super::cluster::table;
 use super::members::{MoveArguments, print_can_lose};
-use super::{AdminTarget, Exit, Failure, Fields, NodeOrder, Outcome, show};
-use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, KeyspaceOrder};
-use crate::cli::http_client;
+use super::table::{cells, or_unknown};
+use super::{AdminTarget, Exit, Failure, NodeOrder, Outcome, Table, show};
+use crate::admin_api::cluster::{CLUSTER, MovePlan};
+use crate::admin_api::json_of;
+use crate::admin_api::keyspaces::{
+    ALTER_KEYSPACE, CREATE_KEYSPACE, DROP_KEYSPACE, KeyspaceOrder, KeyspaceSettings, KeyspaceSize,
+};
 
 /// The subcommands of `rondo keyspace`.
 #[derive(clap::Subcommand, Debug)]
@@ -53,34 +56,34 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
         KeyspaceCommand::List(target) => list(&target),
         KeyspaceCommand::Create(NodeOrder { order, target }) => {
             let (name, refused) = (order.name.clone(), refused_to_redis_clients(&order));
-            target.order(&ClusterOrder::CreateKeyspace(order), |out, answer| {
-                writeln!(out, "keyspace {name} created (epoch {})", answer["epoch"])?;
-                print_policy(out, answer.text("policy"))?;
+            target.order(&CREATE_KEYSPACE, order, |out, answer| {
+                writeln!(out, "keyspace {name} created (epoch {})", answer.epoch)?;
+                answer.policy.iter().try_for_each(|policy| print_policy(out, policy))?;
                 refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
-                print_users(out, "These users already have permissions for it", answer)?;
-                print_can_lose(out, answer)
+                print_users(out, "These users already have permissions for it", &answer.users)?;
+                print_can_lose(out, answer.can_lose.as_ref())
             })
         }
         KeyspaceCommand::Alter(NodeOrder { order, target }) => {
             let (name, replicas) = (order.name.clone(), order.replicas);
-            target.order(&ClusterOrder::AlterKeyspace(order), |out, answer| {
-                writeln!(out, "{name} has changed (epoch {})", answer["epoch"])?;
-                if let Some(replicas) = replicas.filter(|_| answer["steps"] != 0) {
+            target.order(&ALTER_KEYSPACE, order, |out, answer| {
+                writeln!(out, "{name} has changed (epoch {})", or_unknown(answer.epoch))?;
+                if let Some(replicas) = replicas.filter(|_| answer.steps != 0) {
                     print_replicas(out, answer, replicas)?;
                 }
-                print_can_lose(out, answer)
+                print_can_lose(out, answer.can_lose.as_ref())
             })
         }
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: true, target } } => {
-            target.order(&ClusterOrder::DropKeyspace { name: name.clone() }, |out, answer| {
-                writeln!(out, "{name} is dropped (epoch {})", answer["epoch"])?;
-                print_users(out, "These users have lost their permissions for it", answer)?;
-                print_can_lose(out, answer)
+            target.order(&DROP_KEYSPACE, name.clone(), |out, answer| {
+                writeln!(out, "{name} is dropped (epoch {})", answer.epoch)?;
+                print_users(out, "These users have lost their permissions for it", &answer.users)?;
+                print_can_lose(out, answer.can_lose.as_ref())
             })
         }
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: false, target } } => {
-            let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
-            let known: Vec<&str> = cluster.list("keyspaces").iter().map(|known| known.text("name")).collect();
+            let cluster = target.call(&CLUSTER, ())?.value;
+            let known: Vec<&str> = cluster.keyspaces.iter().map(|known| known.name.as_str()).collect();
             if !known.contains(&name.as_str()) {
                 let what = format!("there is no keyspace {name}; there are: {}", known.join(", "));
                 return Err(Failure::new(Exit::BadInput, what));
@@ -107,32 +110,29 @@ fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
     ))
 }
 
+/// A keyspace with its size, unless the node is too old to report sizes.
+type SizedKeyspace<'a> = (&'a KeyspaceSettings, Option<&'a KeyspaceSize>);
+
 fn list(target: &AdminTarget) -> Outcome {
-    let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
-    let keyspaces: Vec<Value> = cluster.list("keyspaces").iter().map(|one| with_size(one, &cluster)).collect();
-    let object = json!({ "keyspaces": keyspaces, "dropped_keyspaces": &cluster["dropped_keyspaces"] });
-    show(target.json, &object, |out| {
-        let is_changing = keyspaces.iter().any(|one| one["replicas"] != one["replicas_then"]);
-        let then = if is_changing { " replicas_then" } else { "" };
-        let rows: Vec<Value> = keyspaces.iter().map(size_in_words).collect();
-        writeln!(
-            out,
-            "{}",
-            table(&format!("name policy replicas{then} read write quorum ttl ttl_max keys size"), &rows)
-        )?;
-        let dropped = cluster.words("dropped_keyspaces");
+    let cluster = target.call(&CLUSTER, ())?.value;
+    let size_of = |name: &str| cluster.keyspace_sizes.iter().find(|size| size.name == name);
+    let keyspaces: Vec<SizedKeyspace<'_>> = cluster.keyspaces.iter().map(|one| (one, size_of(&one.name))).collect();
+    let dropped = &cluster.dropped_keyspaces;
+    let listed: Vec<Value> = keyspaces.iter().copied().map(keyspace_json).collect();
+    show(target.json, &json!({ "keyspaces": listed, "dropped_keyspaces": dropped }), |out| {
+        writeln!(out, "{}", keyspace_table(&keyspaces))?;
         if dropped.is_empty() {
             return Ok(());
         }
         writeln!(out, "Keys of dropped keyspaces are still being deleted: {}.", dropped.join(", "))?;
-        let away = cluster.list("members").iter().filter(|member| member["standing"] == "suspected");
-        match away.map(|member| member.text("name")).collect::<Vec<_>>().as_slice() {
+        let away = cluster.members.iter().filter(|member| member.standing == "suspected");
+        match away.map(|member| member.name.as_str()).collect::<Vec<_>>().as_slice() {
             [] => Ok(()),
             away => writeln!(out, "All members must delete them, and these are not responding: {}.", away.join(", ")),
         }
     })?;
-    let lacking: Vec<&str> =
-        keyspaces.iter().filter(|one| one["lacks_keys"] == true).map(|one| one.text("name")).collect();
+    let lacking = keyspaces.iter().filter_map(|(_, size)| size.filter(|size| size.lacks_keys == Some(true)));
+    let lacking: Vec<&str> = lacking.map(|size| size.name.as_str()).collect();
     if lacking.is_empty() {
         return Ok(Exit::Done);
     }
@@ -143,27 +143,32 @@ fn list(target: &AdminTarget) -> Outcome {
     Err(Failure::new(Exit::Damaged, what))
 }
 
-/// Returns a copy of `keyspace` with its key count and size in bytes added. The numbers come from `cluster`, the node's
-/// response. They are null if the node is still counting, or is too old to report them.
-fn with_size(keyspace: &Value, cluster: &Value) -> Value {
-    let size = cluster.list("keyspace_sizes").iter().find(|size| size["name"] == keyspace["name"]);
-    let mut keyspace = keyspace.clone();
-    for field in ["keys", "bytes", "is_estimate", "lacks_keys"] {
-        keyspace[field] = size.map_or(Value::Null, |size| size[field].clone());
-    }
+/// Returns the settings of a keyspace with the fields of its size, which are null if they are unknown.
+fn keyspace_json((settings, size): SizedKeyspace<'_>) -> Value {
+    let mut keyspace = json_of(settings);
+    keyspace["keys"] = size.and_then(|size| size.keys).into();
+    keyspace["bytes"] = size.and_then(|size| size.bytes).into();
+    keyspace["is_estimate"] = size.map(|size| size.is_estimate).into();
+    keyspace["lacks_keys"] = size.and_then(|size| size.lacks_keys).into();
     keyspace
 }
 
-fn size_in_words(keyspace: &Value) -> Value {
-    let mark = if keyspace["is_estimate"] == true { "~" } else { "" };
-    let mut row = keyspace.clone();
-    row["keys"] = keyspace["keys"].as_u64().map(|keys| format!("{mark}{}", HumanCount(keys))).into();
-    row["size"] = keyspace["bytes"].as_u64().map(|bytes| format!("{mark}{}", HumanBytes(bytes))).into();
-    row
+fn keyspace_table(keyspaces: &[SizedKeyspace<'_>]) -> Table {
+    let is_changing = keyspaces.iter().any(|(one, _)| one.replicas != one.replicas_then);
+    let first = ["name", "policy", "replicas"].into_iter().chain(is_changing.then_some("replicas then"));
+    let mut table = Table::new(first.chain(["read", "write", "quorum", "ttl", "ttl max", "keys", "size"]));
+    for (one, size) in keyspaces {
+        let mark = if size.is_some_and(|size| size.is_estimate) { "~" } else { "" };
+        let keys = or_unknown(size.and_then(|size| size.keys).map(|keys| format!("{mark}{}", HumanCount(keys))));
+        let bytes = or_unknown(size.and_then(|size| size.bytes).map(|bytes| format!("{mark}{}", HumanBytes(bytes))));
+        let then = is_changing.then(|| one.replicas_then.to_string());
+        let first = cells![one.name, one.policy, one.replicas].into_iter().chain(then);
+        table.add_row(first.chain(cells![one.read, one.write, one.quorum, one.ttl, one.ttl_max, keys, bytes]));
+    }
+    table
 }
 
-/// Prints what the keyspace's conflict policy means, because it cannot be changed later. Prints nothing for older
-/// nodes, which do not report the policy.
+/// Prints what the keyspace's conflict policy means, because it cannot be changed later.
 fn print_policy(out: &mut dyn Write, policy: &str) -> io::Result<()> {
     let meaning = match policy {
         "lww" => "the last of concurrent writes to a key wins, and the others are dropped",
@@ -174,23 +179,23 @@ fn print_policy(out: &mut dyn Write, policy: &str) -> io::Result<()> {
     writeln!(out, "Its policy is {policy}: {meaning}.")
 }
 
-fn print_users(out: &mut dyn Write, sentence: &str, answer: &Value) -> io::Result<()> {
-    match answer.words("users").as_slice() {
+fn print_users(out: &mut dyn Write, sentence: &str, users: &[String]) -> io::Result<()> {
+    match users {
         [] => Ok(()),
         users => writeln!(out, "{sentence}: {}.", users.join(", ")),
     }
 }
 
 /// Prints the consequences of changing a keyspace's number of replicas.
-fn print_replicas(out: &mut dyn Write, answer: &Value, replicas: u8) -> io::Result<()> {
-    let owners = answer.list("members").iter().filter(|member| member["owned_vnodes_then"] != 0).count();
+fn print_replicas(out: &mut dyn Write, answer: &MovePlan, replicas: u8) -> io::Result<()> {
+    let owners = answer.members.iter().filter(|member| member.owned_vnodes_then != 0).count();
     if owners < replicas.into() {
         writeln!(
             out,
             "There are {owners} nodes with keys: each gets a copy, and more copies are made when there are more nodes."
         )?;
     }
-    match answer.number("bytes") {
+    match answer.bytes {
         0 => writeln!(out, "`rondo cluster status` shows the progress."),
         bytes => {
             let bytes = HumanBytes(bytes);

@@ -1,9 +1,7 @@
 //! `rondo log-level`: shows and changes a running node's log levels.
 
-use serde_json::json;
-
-use super::{AdminTarget, Fields, Outcome, show};
-use crate::cli::http_client;
+use super::{AdminTarget, Outcome};
+use crate::admin_api::log_levels::{LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
 
 pub(super) const HELP: &str = "Examples:
   rondo log-level
@@ -24,10 +22,10 @@ pub(crate) struct LogLevelArguments {
 
 /// Runs `rondo log-level`: changes a node's log levels if new ones are given, and prints the current ones.
 pub(crate) fn log_level(arguments: &LogLevelArguments) -> Outcome {
-    let (admin, path) = (arguments.node.admin.find()?, "/admin/log-levels");
-    let in_force = match &arguments.levels {
-        None => http_client::get_json(&admin, path)?,
-        Some(levels) => http_client::order(&admin, path, &json!({ "levels": levels }))?,
+    let node = &arguments.node;
+    let current = match arguments.levels.clone() {
+        None => node.call(&LOG_LEVELS, ())?,
+        Some(levels) => node.call(&SET_LOG_LEVELS, LevelsOrder { levels })?,
     };
-    show(arguments.node.json, &in_force, |out| writeln!(out, "{}", in_force.text("levels")))
+    current.show(node.json, |out, current| writeln!(out, "{}", current.levels))
 }

@@ -4,12 +4,14 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use serde_json::Value;
 
-use super::cluster::{print_sweeps, table};
-use super::{AdminTarget, Exit, Fields, NodeOrder, Outcome, advice, authorities, recovery, show};
-use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, RackOrder, RecoveryOrder, ReplaceOrder};
-use crate::cli::http_client;
+use super::node_status::print_sweeps;
+use super::table::{cells, or_unknown};
+use super::{AdminTarget, Exit, NodeOrder, Outcome, Table, advice, authorities, recovery};
+use crate::admin_api::cluster::{
+    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT, MovePlan, REBALANCE,
+    RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, RecoveryOrder, ReplaceOrder, SET_RACK,
+};
 
 /// The subcommands of `rondo cluster`.
 #[derive(clap::Subcommand, Debug)]
@@ -136,17 +138,17 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
         ClusterCommand::Rebalance(arguments) => rebalance(&arguments, []),
         ClusterCommand::Leave { names, arguments } => rebalance(&arguments, names.into_iter().map(|name| (name, 0))),
         ClusterCommand::SetWeight { name, weight, arguments } => rebalance(&arguments, [(name, weight)]),
-        ClusterCommand::SetRack(NodeOrder { order, target }) => target.order(&ClusterOrder::SetRack(order), print),
-        ClusterCommand::Replace(NodeOrder { order, target }) => target.order(&ClusterOrder::Replace(order), print),
-        ClusterCommand::Recover(NodeOrder { order, target }) => {
-            target.order(&ClusterOrder::Recover(order), recovery::print)
-        }
-        ClusterCommand::Advise(target) => target.order(&ClusterOrder::Advise, advice::print),
+        ClusterCommand::SetRack(NodeOrder { order, target }) => target.order(&SET_RACK, order, print),
+        ClusterCommand::Replace(NodeOrder { order, target }) => target.order(&REPLACE, order, print),
+        ClusterCommand::Recover(NodeOrder { order, target }) => target.order(&RECOVER, order, recovery::print),
+        ClusterCommand::Advise(target) => target.order(&ADVISE, (), advice::print),
         ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
-        ClusterCommand::Abort(target) => simple(&target, &ClusterOrder::Abort, "the ring is unchanged"),
+        ClusterCommand::Abort(target) => {
+            target.order(&ABORT, (), |out, change| print_change(out, "the ring is unchanged", change))
+        }
         ClusterCommand::Remove { name, target } => {
             let done = format!("{name} is no longer a member");
-            simple(&target, &ClusterOrder::Remove { name }, &done)
+            target.order(&REMOVE_MEMBER, name, |out, change| print_change(out, &done, change))
         }
     }
 }
@@ -155,101 +157,109 @@ fn rebalance(
     MoveArguments { yes, target }: &MoveArguments,
     weights: impl IntoIterator<Item = (String, u16)>,
 ) -> Outcome {
-    target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, print)
+    target.order(&REBALANCE, RebalanceOrder { weights: weights.into_iter().collect(), commit: *yes }, print)
 }
 
-/// Sends a cluster command that is applied immediately, without a preview. Prints the message `done` on success.
-pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) -> Outcome {
-    target.order(wanted, |out, answer| {
-        writeln!(out, "{done} (epoch {})", answer["epoch"])?;
-        print_can_lose(out, answer)
-    })
+/// Prints the message `done` for a command that is applied immediately, without a preview.
+fn print_change(out: &mut dyn Write, done: &str, change: &CommittedChange) -> io::Result<()> {
+    writeln!(out, "{done} (epoch {})", change.epoch)?;
+    print_can_lose(out, change.can_lose.as_ref())
 }
 
-/// Prints how many nodes the cluster can lose once an admin command has taken effect.
-pub(super) fn print_can_lose(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
-    let can_lose = &answer["can_lose"];
-    can_lose.words("refused").iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
-    match can_lose.text("text") {
-        "" => Ok(()), // An older node does not report it.
-        text => writeln!(out, "Afterwards: {text}"),
-    }
+/// Prints how many nodes the cluster can lose once an admin command has taken effect, if the node has reported it.
+pub(super) fn print_can_lose(out: &mut dyn Write, can_lose: Option<&FaultTolerance>) -> io::Result<()> {
+    let Some(FaultTolerance { refused, text, .. }) = can_lose else { return Ok(()) };
+    refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
+    writeln!(out, "Afterwards: {text}")
 }
 
 fn init(target: &AdminTarget) -> Outcome {
-    let founded = http_client::order(&target.admin.find()?, "/admin/cluster/init", &Value::Null)?;
-    let (cluster, members) = (founded.text("cluster"), founded.words("members").join(", "));
-    show(target.json, &founded, |out| {
+    target.order(&INIT, (), |out, founded| {
+        let (cluster, members) = (&founded.cluster, founded.members.join(", "));
         writeln!(out, "Created cluster {cluster}. Its members: {members}. Run `rondo status` to check them.")
     })
 }
 
 fn status(target: &AdminTarget) -> Outcome {
-    let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
-    let (members, steps) = (cluster.list("members"), cluster.number("steps_left"));
-    let names_where = |field: &str, value: bool| -> Vec<&str> {
-        members.iter().filter(|member| member[field] == value).map(|member| member.text("name")).collect()
+    let cluster = target.call(&CLUSTER, ())?;
+    cluster.show(target.json, print_status)?;
+    Ok(if cluster.value.steps_left == 0 { Exit::Done } else { Exit::Unwell })
+}
+
+fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> {
+    let names_where = |is_meant: fn(&ClusterMember) -> bool| -> Vec<&str> {
+        cluster.members.iter().filter(|member| is_meant(member)).map(|member| member.name.as_str()).collect()
     };
-    show(target.json, &cluster, |out| {
-        let waiting = names_where("has_what_it_needs", false);
-        match steps {
-            0 => writeln!(out, "No keys are moving (epoch {}).", cluster["epoch"])?,
-            1 if waiting.is_empty() => writeln!(out, "Keys have moved; the ring is about to change.")?,
-            _ => writeln!(out, "Keys are moving; steps left: {steps}. Still receiving data: {}.", waiting.join(", "))?,
-        }
-        let fields = "name rack weight standing owned_vnodes kept_vnodes is_keeper peer_address";
-        writeln!(out, "{}", table(fields, members))?;
-        let new = names_where("is_new_to_others", true);
-        if !new.is_empty() {
-            let (names, list) = (new.join(", "), new.join(","));
-            writeln!(
-                out,
-                "{names}: rejoined with a new data directory and cannot vote on cluster changes until a majority of \
-                 the\nvoting members (keepers) accepts it. If no such majority is left, run: rondo cluster recover \
-                 --lost {list} --force"
-            )?;
-        }
-        print_sweeps(out, &cluster["sweeps"])
-    })?;
-    Ok(if steps == 0 { Exit::Done } else { Exit::Unwell })
+    let waiting = names_where(|member| member.has_what_it_needs == Some(false));
+    match cluster.steps_left {
+        0 => writeln!(out, "No keys are moving (epoch {}).", cluster.epoch)?,
+        1 if waiting.is_empty() => writeln!(out, "Keys have moved; the ring is about to change.")?,
+        steps => writeln!(out, "Keys are moving; steps left: {steps}. Still receiving data: {}.", waiting.join(", "))?,
+    }
+    let heading = ["name", "rack", "weight", "standing", "owned vnodes", "kept vnodes", "is keeper", "peer address"];
+    let table = Table::of(heading, &cluster.members, |member| {
+        let ClusterMember { name, rack, weight, standing, owned_vnodes, kept_vnodes, .. } = member;
+        cells![name, rack, weight, standing, owned_vnodes, kept_vnodes, member.is_keeper, member.peer_address]
+    });
+    writeln!(out, "{table}")?;
+    let new = names_where(|member| member.is_new_to_others);
+    if !new.is_empty() {
+        let (names, list) = (new.join(", "), new.join(","));
+        writeln!(
+            out,
+            "{names}: rejoined with a new data directory and cannot vote on cluster changes until a majority of \
+             the\nvoting members (keepers) accepts it. If no such majority is left, run: rondo cluster recover \
+             --lost {list} --force"
+        )?;
+    }
+    print_sweeps(out, &cluster.sweeps)
 }
 
 /// Prints the data movements that a cluster command causes. `plan` is the node's response. If it has an `epoch`
 /// (topology version), the movements have started; otherwise this is only a preview.
-fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
-    if plan["steps"] == 0 {
+fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
+    if plan.steps == 0 {
         return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");
     }
-    writeln!(out, "{}", table("from to vnodes bytes", plan.list("moves")))?;
-    let fields = "name kept_vnodes kept_vnodes_then kept_vnodes_wanted owned_vnodes owned_vnodes_then";
-    writeln!(out, "{}", table(fields, plan.list("members")))?;
-    let time = HumanDuration(Duration::from_secs(plan.number("seconds").max(1)));
-    let bytes = match plan.number("bytes") {
+    let moves = Table::of(["from", "to", "vnodes", "bytes"], &plan.moves, |one| {
+        cells![or_unknown(one.from.as_ref()), one.to, one.vnodes, one.bytes]
+    });
+    let heading =
+        ["name", "kept vnodes", "kept vnodes then", "kept vnodes wanted", "owned vnodes", "owned vnodes then"];
+    let shares = Table::of(heading, &plan.members, |one| {
+        let wanted = or_unknown(one.kept_vnodes_wanted);
+        cells![one.name, one.kept_vnodes, one.kept_vnodes_then, wanted, one.owned_vnodes, one.owned_vnodes_then]
+    });
+    writeln!(out, "{moves}\n{shares}")?;
+    let time = HumanDuration(Duration::from_secs(plan.seconds.max(1)));
+    let bytes = match plan.bytes {
         0 => "Almost no data moves".to_owned(),
         bytes => format!("About {} move", HumanBytes(bytes)),
     };
-    let steps = match plan.number("steps") {
+    let steps = match plan.steps {
         1 => "one step".to_owned(),
         steps => format!("{steps} steps"),
     };
-    let copies = match (plan.number("copies"), plan.number("copies_then")) {
-        (now, then) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
+    let copies = match (plan.copies, plan.copies_then) {
+        (Some(now), Some(then)) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
         _ => "All keys stay fully replicated during the move.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual rate. {copies}")?;
-    print_can_lose(out, plan)?;
-    for rack in plan.list("uneven_racks") {
+    print_can_lose(out, plan.can_lose.as_ref())?;
+    for rack in &plan.uneven_racks {
         writeln!(
             out,
-            "Rack {rack} has too many or too few nodes compared with the others: its keys cannot be distributed \
+            "Rack {rack:?} has too many or too few nodes compared with the others: its keys cannot be distributed \
              according to the weights."
         )?;
     }
-    match &plan["epoch"] {
-        Value::Null if io::stdout().is_terminal() => {
+    match plan.epoch {
+        None if io::stdout().is_terminal() => {
             writeln!(out, "Nothing has changed yet: repeat the command with --yes to apply it.")
         }
-        Value::Null => writeln!(out, "Nothing has changed yet; pass --yes to apply it."),
-        epoch => writeln!(out, "The change has started (epoch {epoch}); `rondo cluster status` shows the progress."),
+        None => writeln!(out, "Nothing has changed yet; pass --yes to apply it."),
+        Some(epoch) => {
+            writeln!(out, "The change has started (epoch {epoch}); `rondo cluster status` shows the progress.")
+        }
     }
 }

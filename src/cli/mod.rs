@@ -1,5 +1,6 @@
 //! The command line: all subcommands, and the modules that run them.
 
+pub(crate) mod admin_client;
 mod admin_port;
 mod advice;
 mod authorities;
@@ -24,6 +25,7 @@ mod lines;
 mod lock;
 mod log_level;
 mod members;
+mod node_status;
 pub(crate) mod output;
 mod recovery;
 mod redis_server;
@@ -52,7 +54,7 @@ use admin_port::{AdminArguments, AdminTarget, NodeOrder};
 use engine::EngineCommand;
 pub(crate) use exit::{Exit, Failure, Outcome};
 use output::bar_of;
-pub(crate) use output::{Fields, eprint_line, show};
+pub(crate) use output::{eprint_line, show};
 pub(crate) use table::Table;
 use target::Target;
 

@@ -27,33 +27,6 @@ pub(crate) fn eprint_line(line: impl Display) {
     logging::say(line);
 }
 
-/// Accessors for the fields of a JSON answer. A missing field, as from an older node, reads as empty or zero.
-pub(crate) trait Fields {
-    fn text(&self, field: &str) -> &str;
-    fn number(&self, field: &str) -> u64;
-    fn list(&self, field: &str) -> &[Value];
-    /// The strings in a list field.
-    fn words(&self, field: &str) -> Vec<&str>;
-}
-
-impl Fields for Value {
-    fn text(&self, field: &str) -> &str {
-        self[field].as_str().unwrap_or_default()
-    }
-
-    fn number(&self, field: &str) -> u64 {
-        self[field].as_u64().unwrap_or_default()
-    }
-
-    fn list(&self, field: &str) -> &[Value] {
-        self[field].as_array().map_or(&[], Vec::as_slice)
-    }
-
-    fn words(&self, field: &str) -> Vec<&str> {
-        self.list(field).iter().filter_map(Value::as_str).collect()
-    }
-}
-
 /// Creates a progress bar over bytes or records. It is hidden unless standard error is a terminal.
 pub(super) fn bar_of(total: u64, template: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {

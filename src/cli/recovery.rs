@@ -2,9 +2,7 @@
 
 use std::io::{self, Write};
 
-use serde_json::Value;
-
-use super::Fields;
+use crate::admin_api::cluster::RecoveryPlan;
 
 pub(super) const HELP: &str = "Examples:
   rondo cluster recover --lost n1,n2
@@ -21,12 +19,11 @@ exist only on those nodes. With this flag the remaining copies are authoritative
 Without --yes it only prints what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
 have all their copies again, and then remove them.";
 
-/// Prints the consequences of continuing without the permanently lost members. `said` is the node's response. If it has
-/// an `epoch` (topology version), the recovery was carried out; otherwise this is only a preview.
-pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
-    let (names, voters, epoch) = (said.words("lost").join(", "), said.text("decided_by"), &said["epoch"]);
-    let (is_done, is_written_off) = (!epoch.is_null(), said["is_written_off"] == true);
-    if is_done {
+/// Prints the consequences of continuing without the permanently lost members. If `plan` has an `epoch`
+/// (topology version), the recovery was carried out; otherwise this is only a preview.
+pub(super) fn print(out: &mut dyn Write, plan: &RecoveryPlan) -> io::Result<()> {
+    let (names, voters, is_written_off) = (plan.lost.join(", "), &plan.decided_by, plan.is_written_off);
+    if let Some(epoch) = plan.epoch {
         writeln!(
             out,
             "The {voters} continue without {names} (epoch {epoch}). Their data directories are refused from now \
@@ -39,8 +36,8 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
              permanently."
         )?;
     }
-    let (vnodes, below, gone) = (&said["vnodes"], &said["vnodes_below_quorum"], &said["vnodes_without_copy"]);
-    if *below != 0 {
+    let (vnodes, below, gone) = (plan.vnodes, plan.vnodes_below_quorum, plan.vnodes_without_copy);
+    if below != 0 {
         writeln!(
             out,
             "Of {vnodes} virtual nodes {below} have lost most of their copies, and {gone} of these have \
@@ -55,8 +52,8 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
         };
         writeln!(out, "{keys}")?;
     }
-    match is_done {
-        true if *below != 0 && !is_written_off => Ok(()),
+    match plan.epoch.is_some() {
+        true if below != 0 && !is_written_off => Ok(()),
         true => writeln!(out, "To rebuild all copies: rondo cluster leave {} --yes", names.replace(',', "")),
         false => {
             writeln!(

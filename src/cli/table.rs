@@ -20,9 +20,34 @@ pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
+/// Makes an array of table cells from values of different types.
+macro_rules! cells {
+    ($($value:expr),+ $(,)?) => { [$(ToString::to_string(&$value)),+] };
+}
+pub(super) use cells;
+
+/// Formats a cell whose value may be unknown.
+pub(super) fn or_unknown(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "not known".to_owned(), |value| value.to_string())
+}
+
+/// Formats a share from 0 to 1 as a percentage.
+pub(super) fn percent(share: f64) -> String {
+    format!("{:.1} %", share * 100.0)
+}
+
 impl Table {
     pub(crate) fn new(heading: impl IntoIterator<Item = impl Into<String>>) -> Table {
         Table { heading: heading.into_iter().map(Into::into).collect(), rows: Vec::new() }
+    }
+
+    /// Builds a table with one row for each of `items`.
+    pub(crate) fn of<T, const N: usize>(
+        heading: [&str; N],
+        items: impl IntoIterator<Item = T>,
+        row: impl Fn(T) -> [String; N],
+    ) -> Table {
+        Table { rows: items.into_iter().map(|item| row(item).into()).collect(), ..Table::new(heading) }
     }
 
     pub(crate) fn add_row(&mut self, row: impl IntoIterator<Item = impl Into<String>>) {

@@ -6,12 +6,11 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
-use serde_json::{Value, json};
 
-use super::cluster::table as table_of;
-use super::table::{self, Table};
+use super::admin_client::call;
+use super::table::{self, Table, cells, or_unknown, percent};
 use super::{AdminArguments, Exit, Failure, Outcome};
-use crate::cli::http_client;
+use crate::admin_api::overview::{CoreUse, LoadHistory, MemberLoad, OVERVIEW, Overview};
 use crate::limits::TOP_INTERVAL;
 use crate::signals::{self, Hangup};
 
@@ -46,7 +45,7 @@ pub(crate) struct TopArguments {
 /// Displays the node's overview until a key press or a signal ends it.
 pub(crate) fn top(arguments: &TopArguments) -> Outcome {
     let admin = arguments.admin.find()?;
-    let look = move || http_client::get_json(&admin, "/overview");
+    let look = move || call(&admin, &OVERVIEW, ()).map(|answer| answer.value);
     if arguments.once || !io::stdout().is_terminal() || !io::stdin().is_terminal() {
         io::stdout().write_all(text_of(&look()?, usize::MAX).as_bytes())?;
         return Ok(Exit::Done);
@@ -90,7 +89,7 @@ impl Screen {
     }
 
     /// Redraws by overwriting the screen, which avoids flicker.
-    fn show(&self, overview: &Result<Value, Failure>) -> io::Result<()> {
+    fn show(&self, overview: &Result<Overview, Failure>) -> io::Result<()> {
         let size = tcgetwinsize(io::stdout())?;
         // Some terminals report a size of 0.
         let room = |cells: u16| if cells == 0 { usize::MAX } else { cells.into() };
@@ -135,36 +134,25 @@ impl Drop for Screen {
 
 /// Renders the `rondo top` screen in at most `rows` lines. If not everything fits, it first omits reachable members and
 /// idle CPU cores.
-fn text_of(overview: &Value, rows: usize) -> String {
-    let word = |place: &str| overview.pointer(place).and_then(Value::as_str).unwrap_or_default();
-    let list = |name: &str| overview[name].as_array().cloned().unwrap_or_default();
-    let history = &overview["history"];
-    let name = word("/name");
-    let head = [word("/summary/text"), word("/summary/remedy")].map(wrap).concat();
-    let requests = ["read", "write"].map(|kind| requests_json(history, kind));
-    let healing = overview["healing"]["behind"].as_str().unwrap_or("is in sync");
+fn text_of(overview: &Overview, rows: usize) -> String {
+    let Overview { name, summary, history, .. } = overview;
+    let head = [summary.text.as_str(), summary.remedy.as_deref().unwrap_or_default()].map(wrap).concat();
+    let healing = overview.healing.behind.as_deref().unwrap_or("is in sync");
     let tail = [
         vec![format!("{name} {}", columns_of(history))],
-        lines_of(&table_of("requests per_second p50 p99 p99.9", &requests)),
+        lines_of(&request_table(history)),
         wrap(&format!("{name} {healing}")),
     ];
     // Reserve two more lines for the headings of the member and core tables.
     let mut room = rows.saturating_sub(head.len() + tail.iter().map(Vec::len).sum::<usize>() + 2);
-    let (mut members, mut cores) = (list("members"), list("cores"));
+    let (mut members, mut cores) = (overview.members.clone(), overview.cores.clone());
     if room < members.len() + cores.len() {
-        members.sort_by_key(|member| member["is_out_of_reach"] != true);
-        cores.sort_by(|one, other| {
-            let busy = |core: &Value| core["busy_share"].as_f64().unwrap_or_default();
-            busy(other).total_cmp(&busy(one))
-        });
+        members.sort_by_key(|member| !member.is_out_of_reach);
+        cores.sort_by(|one, other| other.busy_share.total_cmp(&one.busy_share));
     }
-    let members = some_lines_of(
-        "name rack state requests_per_second=req/s in_flight=waiting clock_ahead_millis=clock_ms",
-        &members,
-        room.saturating_sub(cores.len().min(room / 3)),
-    );
+    let members = some_lines_of(member_table, &members, room.saturating_sub(cores.len().min(room / 3)));
     room = room.saturating_sub(members.len() - 1);
-    let cores = some_lines_of("shard core busy_share=busy requests_per_second=req/s connections", &cores, room);
+    let cores = some_lines_of(core_table, &cores, room);
     let [chart, requests, healing] = tail;
     [head, members, chart, requests, cores, healing]
         .concat()
@@ -174,9 +162,9 @@ fn text_of(overview: &Value, rows: usize) -> String {
 
 /// Renders `rows` as a table with a heading and at most `room` further lines. If not all rows fit, the last line says
 /// how many were omitted.
-fn some_lines_of(fields: &str, rows: &[Value], room: usize) -> Vec<String> {
+fn some_lines_of<T>(table_of: fn(&[T]) -> Table, rows: &[T], room: usize) -> Vec<String> {
     let shown = if rows.len() <= room { rows.len() } else { room.saturating_sub(1) };
-    let mut lines = lines_of(&table_of(fields, &rows[..shown]));
+    let mut lines = lines_of(&table_of(&rows[..shown]));
     if shown < rows.len() {
         lines.push(format!("and {} more", rows.len() - shown));
     }
@@ -192,21 +180,33 @@ fn wrap(text: &str) -> Vec<String> {
     table::wrap_words(text.split_whitespace(), TEXT_COLUMNS)
 }
 
-/// The latest rate and latencies of reads or writes.
-fn requests_json(history: &Value, kind: &str) -> Value {
-    let last = |figures: &Value| figures.as_array().and_then(|figures| figures.last()?.as_u64());
-    let times = &history[format!("{kind}_micros")];
-    let time = |name: &str| last(&times[name]).map(|micros| format!("{:.1?}", Duration::from_micros(micros)));
-    json!({
-        "requests": format!("{kind}s"), "per_second": last(&history[format!("{kind}s")]),
-        "p50": time("p50"), "p99": time("p99"), "p99.9": time("p999"),
+/// The latest rate and latencies of reads and writes.
+fn request_table(history: &LoadHistory) -> Table {
+    let kinds = [("reads", &history.reads, &history.read_micros), ("writes", &history.writes, &history.write_micros)];
+    let time = |samples: &[Option<u64>]| {
+        or_unknown(samples.last().copied().flatten().map(|micros| format!("{:.1?}", Duration::from_micros(micros))))
+    };
+    Table::of(["requests", "per second", "p50", "p99", "p99.9"], kinds, |(kind, rates, micros)| {
+        cells![kind, or_unknown(rates.last()), time(&micros.p50), time(&micros.p99), time(&micros.p999)]
+    })
+}
+
+fn member_table(members: &[MemberLoad]) -> Table {
+    Table::of(["name", "rack", "state", "req/s", "waiting", "clock ms"], members, |member| {
+        let [rate, waiting] = [member.requests_per_second, member.in_flight].map(or_unknown);
+        cells![member.name, member.rack, member.state, rate, waiting, or_unknown(member.clock_ahead_millis)]
+    })
+}
+
+fn core_table(cores: &[CoreUse]) -> Table {
+    Table::of(["shard", "core", "busy", "req/s", "connections"], cores, |core| {
+        cells![core.shard, or_unknown(core.core), percent(core.busy_share), core.requests_per_second, core.connections]
     })
 }
 
 /// The recent request rates as a sparkline.
-fn columns_of(history: &Value) -> String {
-    let figures = |name: &str| history[name].as_array().into_iter().flatten().filter_map(Value::as_u64);
-    let all: Vec<u64> = figures("reads").zip(figures("writes")).map(|(reads, writes)| reads + writes).collect();
+fn columns_of(history: &LoadHistory) -> String {
+    let all: Vec<u64> = history.reads.iter().zip(&history.writes).map(|(reads, writes)| reads + writes).collect();
     let shown = &all[all.len().saturating_sub(COLUMNS_SHOWN)..];
     let most = shown.iter().copied().max().unwrap_or(0).max(1);
     let columns: String = shown.iter().map(|rate| COLUMNS[(rate * 7 / most) as usize]).collect();
@@ -219,19 +219,25 @@ mod tests {
 
     #[test]
     fn a_large_cluster_fits_into_a_small_terminal_with_what_is_wrong() {
-        let member = |number: usize| {
-            json!({ "name": format!("n{number}"), "rack": "a", "state": "x", "is_out_of_reach": number == 30,
-                "requests_per_second": 123_456, "in_flight": 1000, "clock_ahead_millis": -12 })
+        let member = |number: usize| MemberLoad {
+            name: format!("n{number}"),
+            rack: "a".to_owned(),
+            state: "x".to_owned(),
+            is_out_of_reach: number == 30,
+            requests_per_second: Some(123_456),
+            in_flight: Some(1000),
+            clock_ahead_millis: Some(-12),
         };
-        let core = |number: usize| {
-            json!({ "shard": number, "core": number, "busy_share": number as f64 / 16.0, "requests_per_second": 1,
-                "connections": 1 })
+        let core = |shard: u16| CoreUse {
+            shard,
+            core: Some(shard.into()),
+            busy_share: f64::from(shard) / 16.0,
+            requests_per_second: 1,
+            connections: 1,
         };
-        let overview = json!({
-            "name": "n0", "summary": { "text": "word ".repeat(30), "remedy": "word ".repeat(20) },
-            "members": (0..40).map(member).collect::<Vec<_>>(), "cores": (0..16).map(core).collect::<Vec<_>>(),
-            "history": { "reads": [1, 2], "writes": [3, 4] }, "healing": {},
-        });
+        let mut overview: Overview = crate::admin_api::tests::released_answer("GET /overview");
+        (overview.summary.text, overview.summary.remedy) = ("word ".repeat(30), Some("word ".repeat(20)));
+        (overview.members, overview.cores) = ((0..40).map(member).collect(), (0..16).map(core).collect());
         let text = text_of(&overview, 23);
         assert_eq!(text.lines().count(), 23, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");

@@ -4,13 +4,19 @@ use std::io::{self, Write};
 
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS};
 use rondo_protocol::limits::USER_NAME_BYTES_MAX;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 
+use super::admin_client::{Answered, call, send};
 use super::admin_port::find;
+use super::table::{cells, or_unknown};
 use super::text::parse_address;
-use super::{AdminTarget, Exit, Failure, Fields, Outcome, Table, eprint_line, show};
-use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
-use crate::http_server::USERS_PATH;
+use super::{AdminTarget, Exit, Failure, Outcome, Table, eprint_line};
+use crate::admin_api::Route;
+use crate::admin_api::users::{
+    AnonymousCount, CREATE_USER, ListedUser, NeededConfirmation, REMOVE_USER, RemovalOrder, RightsOrder, SET_USER,
+    USERS,
+};
+use crate::cli::http_client::AdminAddress;
 
 /// The subcommands of `rondo user`.
 #[derive(clap::Subcommand, Debug)]
@@ -100,13 +106,10 @@ impl UserArguments {
     }
 
     /// Sends the command that creates or changes the user.
-    fn order(&self, what: &str) -> Result<Value, Failure> {
-        let order = json!({
-            "do": what, "name": self.name, "admin": self.admin, "monitor": self.monitor, "read": self.read, "write": self.write,
-        });
-        let admin = find(self.admin_port.as_ref(), &self.addr)?;
-        known(&admin, http_client::post(&admin, USERS_PATH, &order)?)
-            .and_then(|answer| http_client::outcome_of(&admin, &answer))
+    fn order<A: DeserializeOwned>(&self, route: &Route<RightsOrder, A>) -> Result<Answered<A>, Failure> {
+        let (name, read, write) = (self.name.clone(), self.read.clone(), self.write.clone());
+        let order = RightsOrder { name, admin: self.admin, monitor: self.monitor, read, write };
+        call(&find(self.admin_port.as_ref(), &self.addr)?, route, order)
     }
 }
 
@@ -116,8 +119,7 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
         UserCommand::Create(arguments) => create(&arguments),
         UserCommand::List(target) => list(&target),
         UserCommand::Set(arguments) => {
-            let done = arguments.order("set")?;
-            show(arguments.json, &done, |out| match arguments.has_rights() {
+            arguments.order(&SET_USER)?.show(arguments.json, |out, _| match arguments.has_rights() {
                 true => writeln!(out, "{} has these rights and no others", arguments.name),
                 false => writeln!(out, "{} has no rights any more", arguments.name),
             })
@@ -128,7 +130,7 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
 
 fn create(arguments: &UserArguments) -> Outcome {
     let name = &arguments.name;
-    let created = arguments.order("create").map_err(|Failure { exit, message }| match exit {
+    let created = arguments.order(&CREATE_USER).map_err(|Failure { exit, message }| match exit {
         // The outcome is unknown. The user may have been created, but the response with its generated password never
         // arrived.
         Exit::Unknown => Failure::new(
@@ -140,14 +142,14 @@ fn create(arguments: &UserArguments) -> Outcome {
         ),
         _ => Failure { exit, message },
     })?;
-    show(arguments.json, &created, |out| writeln!(out, "{}", created.text("password")))?;
+    created.show(arguments.json, |out, created| writeln!(out, "{}", created.password))?;
     if !arguments.json {
         let hint = format!(", and {name} has no rights yet: `rondo user set` grants them");
         eprint_line(format!(
             "this is the password of {name}; it is not shown again{}",
             if arguments.has_rights() { "" } else { &hint }
         ));
-        if created["is_first"] == true {
+        if created.value.is_first == Some(true) {
             eprint_line("this is the first user: from now on no node can be downgraded to a version without users");
         }
     }
@@ -155,35 +157,31 @@ fn create(arguments: &UserArguments) -> Outcome {
 }
 
 fn list(target: &AdminTarget) -> Outcome {
-    let admin = target.admin.find()?;
-    let access = http_client::json_of(&admin, known(&admin, http_client::get(&admin, USERS_PATH)?)?)?;
-    show(target.json, &access, |out| {
-        if access["anonymous"] == true {
+    target.order(&USERS, (), |out, access| {
+        if access.anonymous {
             writeln!(
                 out,
                 "Clients without a login may do everything. `rondo user remove anonymous` requires a login."
             )?;
         }
-        print_users(out, access.list("users"))
+        print_users(out, &access.users)
     })
 }
 
 fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    let order = json!({ "do": "remove", "name": name, "yes": yes });
-    let answer = known(&admin, http_client::post(&admin, USERS_PATH, &order)?)?;
-    let refusal: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-    if answer.status == 409 && refusal["needs"] == "yes" {
-        show(target.json, &refusal, |out| {
-            writeln!(out, "{}", refusal.text("error"))?;
-            print_users(out, refusal.list("users"))?;
-            print_anonymous(out, refusal.list("clients_without_login"))?;
+    let reply = send(&admin, &REMOVE_USER, RemovalOrder { name: name.to_owned(), yes })?;
+    // Any other conflict is a line of text.
+    if reply.http.status == 409 && reply.http.body.starts_with('{') {
+        reply.body_as::<NeededConfirmation>()?.show(target.json, |out, needed| {
+            writeln!(out, "{}", needed.error)?;
+            print_users(out, &needed.users)?;
+            print_anonymous(out, &needed.clients_without_login)?;
             writeln!(out, "Nothing has changed yet; pass --yes to apply it.")
         })?;
         return Ok(Exit::Refused);
     }
-    let done = http_client::outcome_of(&admin, &answer)?;
-    show(target.json, &done, |out| match name {
+    reply.answer()?.show(target.json, |out, _| match name {
         ANONYMOUS => writeln!(out, "The cluster is closed: each client needs a user and a password."),
         name => writeln!(out, "{name} is removed"),
     })
@@ -192,58 +190,37 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
 /// Asks a node whether the cluster accepts clients without a login, which then have all rights. Returns `None` if the
 /// node does not report this.
 pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
-    http_client::get_json(admin, USERS_PATH).ok()?["anonymous"].as_bool()
+    Some(call(admin, &USERS, ()).ok()?.value.anonymous)
 }
 
-/// Fails if the answer comes from a version of rondo that does not support users.
-pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure> {
-    // An older version returns its generic 404 page. A version that supports users returns JSON, or a 404 that names
-    // what was not found.
-    if answer.status == 404 && answer.body.starts_with("rondo\n") {
-        let what = format!("{admin} runs a version that does not support users: upgrade all nodes first");
-        return Err(Failure::new(Exit::Refused, what));
-    }
-    Ok(answer)
-}
-
-fn print_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
+fn print_users(out: &mut dyn Write, users: &[ListedUser]) -> io::Result<()> {
     if users.is_empty() {
         return writeln!(out, "There are no users; `rondo user create` creates one.");
     }
-    let mut table = Table::new(["user", "may"]);
-    for user in users {
-        table.add_row([user.text("name").to_owned(), rights_of(user)]);
-    }
-    writeln!(out, "{table}")
+    writeln!(out, "{}", Table::of(["user", "may"], users, |user| cells![user.name, rights_of(user)]))
 }
 
 /// Prints how many clients will be refused once the cluster requires a login.
-fn print_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
-    if nodes.iter().all(|node| node["clients"] == 0) {
+fn print_anonymous(out: &mut dyn Write, nodes: &[AnonymousCount]) -> io::Result<()> {
+    if nodes.iter().all(|node| node.clients == Some(0)) {
         return writeln!(out, "No client has connected without a login in the last hour.");
     }
     writeln!(out, "Clients without a login in the last hour (`rondo status --admin ADDR` lists those of one node):")?;
-    let mut table = Table::new(["node", "clients"]);
-    for node in nodes {
-        // Older nodes do not report the number of clients.
-        let clients = node["clients"].as_u64().map_or_else(|| "not known".to_owned(), |clients| clients.to_string());
-        table.add_row([node.text("node").to_owned(), clients]);
-    }
-    writeln!(out, "{table}")
+    writeln!(out, "{}", Table::of(["node", "clients"], nodes, |node| cells![node.node, or_unknown(node.clients)]))
 }
 
 /// The rights of a user in words.
-fn rights_of(user: &Value) -> String {
-    if user["admin"] == true {
+fn rights_of(user: &ListedUser) -> String {
+    if user.admin {
         return "do everything".to_owned();
     }
-    let keyspaces = |verb: &str, names: Vec<&str>| match names.as_slice() {
+    let keyspaces = |verb: &str, names: &[String]| match names {
         [] => None,
-        names if names.contains(&ALL_KEYSPACES) => Some(format!("{verb} all keyspaces")),
+        names if names.iter().any(|name| name == ALL_KEYSPACES) => Some(format!("{verb} all keyspaces")),
         names => Some(format!("{verb} {}", names.join(", "))),
     };
-    let monitors = (user["monitor"] == true).then(|| "monitor the cluster".to_owned());
-    let rights = [keyspaces("write", user.words("write")), keyspaces("read", user.words("read")), monitors];
+    let monitors = user.monitor.then(|| "monitor the cluster".to_owned());
+    let rights = [keyspaces("write", &user.write), keyspaces("read", &user.read), monitors];
     match rights.into_iter().flatten().collect::<Vec<_>>().as_slice() {
         [] => "do nothing".to_owned(),
         rights => rights.join("; "),
@@ -278,12 +255,12 @@ mod tests {
 
     #[test]
     fn rights_are_told_in_words() {
-        let told = |user: Value| rights_of(&user);
-        assert_eq!(told(json!({ "admin": true, "read": ["a"] })), "do everything");
-        assert_eq!(
-            told(json!({ "read": ["a", "b"], "write": ["*"], "monitor": true })),
-            "write all keyspaces; read a, b; monitor the cluster"
-        );
-        assert_eq!(told(json!({ "name": "x", "read": [], "write": [] })), "do nothing");
+        let told = |admin, monitor, read: &[&str], write: &[&str]| {
+            let [read, write] = [read, write].map(|names| names.iter().map(|name| (*name).to_owned()).collect());
+            rights_of(&ListedUser { name: "x".to_owned(), admin, monitor, read, write })
+        };
+        assert_eq!(told(true, false, &["a"], &[]), "do everything");
+        assert_eq!(told(false, true, &["a", "b"], &["*"]), "write all keyspaces; read a, b; monitor the cluster");
+        assert_eq!(told(false, false, &[], &[]), "do nothing");
     }
 }

@@ -1,14 +1,14 @@
 //! `rondo dev add`: adds a node to a cluster that `rondo dev` runs in another terminal.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-
-use serde_json::{Value, json};
 
 use super::child::Child;
 use super::plan::Plan;
 use super::{stay, stop_all, wait_until_well};
-use crate::cli::http_client;
-use crate::cli::{Exit, Failure, Fields, Outcome, eprint_line};
+use crate::admin_api::cluster::{CLUSTER, REBALANCE, RebalanceOrder};
+use crate::cli::admin_client::call;
+use crate::cli::{Exit, Failure, Outcome, eprint_line};
 use crate::limits::DEV_READY_WITHIN;
 use crate::signals::{self, Hangup};
 
@@ -26,21 +26,17 @@ pub(super) fn add(plan: &Plan) -> Outcome {
         false => eprint_line(format!("{name} was stopped, and rejoins the cluster in {directory}")),
     }
     let mut children = vec![Child::start(node)?];
-    if wait_until_well(&mut children, &stop, &["/unready_reason"])? {
-        let cluster = http_client::get_json(&node.admin_address(), "/admin/cluster")?;
-        let has_keys =
-            cluster.list("members").iter().any(|member| member["name"] == name.as_str() && member["owned_vnodes"] != 0);
-        let order = json!({ "do": "rebalance", "commit": true });
-        if let Err(failure) =
-            if has_keys { Ok(Value::Null) } else { http_client::order(&node.admin_address(), "/admin/cluster", &order) }
-        {
+    if wait_until_well(&mut children, &stop, |status| status.unready_reason)? {
+        let admin = node.admin_address();
+        let members = call(&admin, &CLUSTER, ())?.value.members;
+        let has_keys = members.iter().any(|member| member.name == *name && member.owned_vnodes != 0);
+        let order = RebalanceOrder { weights: BTreeMap::new(), commit: true };
+        if !has_keys && let Err(failure) = call(&admin, &REBALANCE, order) {
             stop_all(&mut children);
             return Err(failure);
         }
         let started = Instant::now();
-        while http_client::get_json(&node.admin_address(), "/admin/cluster")?["steps_left"] != 0
-            && started.elapsed() < DEV_READY_WITHIN
-        {
+        while call(&admin, &CLUSTER, ())?.value.steps_left != 0 && started.elapsed() < DEV_READY_WITHIN {
             if stop.recv_timeout(Duration::from_millis(100)).is_ok() {
                 return Ok(stop_all(&mut children));
             }

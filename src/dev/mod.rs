@@ -11,9 +11,9 @@ mod plan;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
-use crate::cli::http_client;
+use crate::admin_api::cluster::INIT;
+use crate::admin_api::status::{NodeReport, STATUS};
+use crate::cli::admin_client::send;
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
 use crate::config::usable_cores;
 use crate::limits::{DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN, SUPERVISOR_INTERVAL};
@@ -86,7 +86,8 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     }
     found(&mut children, &stop);
     // Wait until every node is ready and in sync with its replicas.
-    match wait_until_well(&mut children, &stop, &["/unready_reason", "/missing_replicas", "/sync/behind"]) {
+    let problem = |status: NodeReport| status.unready_reason.or(status.missing_replicas).or(status.sync.behind);
+    match wait_until_well(&mut children, &stop, problem) {
         Ok(true) => {
             logging::say_on_stdout(welcome(&plan, &children));
             stay(&mut children, &stop);
@@ -110,20 +111,20 @@ fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     {
         // The node refuses this request until all nodes are waiting to join. A 409 means that the cluster already
         // exists, and counts as success.
-        let answer = http_client::post(&children[0].node.admin_address(), "/admin/cluster/init", &Value::Null);
-        if answer.is_ok_and(|answer| matches!(answer.status, 200 | 409)) {
+        let admin = children[0].node.admin_address();
+        if send(&admin, &INIT, ()).is_ok_and(|reply| matches!(reply.http.status, 200 | 409)) {
             break;
         }
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Polls each node's `/status` until no node reports a problem. `reasons` holds JSON pointers to the fields that can
-/// report one. Returns false if a signal arrives first.
+/// Polls each node's `/status` until `problem` finds nothing in any of them. Returns false if a signal arrives
+/// first.
 fn wait_until_well(
     children: &mut [Child],
     stop: &flume::Receiver<&'static str>,
-    reasons: &[&str],
+    problem: fn(NodeReport) -> Option<String>,
 ) -> Result<bool, Failure> {
     let started = Instant::now();
     let failed = |what: String| Err(Failure::new(Exit::Failed, what));
@@ -134,7 +135,7 @@ fn wait_until_well(
                 let (name, log) = (&child.node.name, child.node.log_tail());
                 return failed(format!("{name} exited before it was ready ({how}); its log ends with:\n{log}"));
             }
-            unready = unready.or(unready_reason(child, reasons)?.map(|reason| (&child.node, reason)));
+            unready = unready.or(unready_reason(child, problem)?.map(|reason| (&child.node, reason)));
         }
         let Some((node, reason)) = unready else { return Ok(true) };
         if started.elapsed() > DEV_READY_WITHIN {
@@ -147,18 +148,19 @@ fn wait_until_well(
     }
 }
 
-/// Returns why the node `child` is not ready yet, or `None` if it is ready. `reasons` holds JSON pointers to the
-/// `/status` fields to check. Fails if a different process is listening on the node's admin address.
-fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Failure> {
-    let status = match http_client::get(&child.node.admin_address(), "/status") {
-        Ok(answer) if answer.status == 200 => serde_json::from_str(&answer.body).unwrap_or(Value::Null),
-        Ok(answer) => return Ok(Some(answer.body.trim().to_owned())),
+/// Returns why the node `child` is not ready yet, or `None` if it is ready. Fails if a different process is listening
+/// on the node's admin address.
+fn unready_reason(child: &Child, problem: fn(NodeReport) -> Option<String>) -> Result<Option<String>, Failure> {
+    let admin = child.node.admin_address();
+    let status = match send(&admin, &STATUS, ()) {
+        Ok(reply) if reply.http.status == 200 => reply.answer(),
+        Ok(reply) => return Ok(Some(reply.http.body.trim().to_owned())),
         Err(failure) => return Ok(Some(failure.message)),
     };
-    if status["pid"] != child.pid() {
-        return Err(plan::taken(child.node.admin));
+    match status {
+        Ok(status) if status.value.pid == child.pid() => Ok(problem(status.value)),
+        Ok(_) | Err(_) => Err(plan::taken(child.node.admin)),
     }
-    Ok(reasons.iter().find_map(|place| status.pointer(place)?.as_str()).map(str::to_owned))
 }
 
 /// Waits for a termination signal, and meanwhile reports node processes that exit. Also returns when the last node has

@@ -16,39 +16,16 @@ use rondo_storage::backup::{
     BackupCoverage, BackupError, BackupManifest, Chain, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot,
     backup_id, copy_shard, millis_of,
 };
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::Map;
 
 use super::backup_parent::{Base, NextBackup};
 use super::coverage::{cover_of, judge};
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard, unix_millis};
+use crate::admin_api::jobs::{BackupOrder, BackupResult, JobResult};
 use crate::backups::{Location, ScheduledPlace};
 use crate::config::keyspaces::policy_word;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;
-
-/// The parameters of a backup request.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct BackupOrder {
-    /// The backup destination: an absolute path on the node's machine, or an S3 bucket.
-    to: Location,
-    /// Back up only this keyspace.
-    pub(super) keyspace: Option<String>,
-    /// The ID of the backup to use as the base of this incremental backup. The default is the newest backup, if it is
-    /// suitable.
-    pub(super) parent: Option<String>,
-    /// Force a full backup.
-    #[serde(default)]
-    pub(super) full: bool,
-    /// Make a full backup if the last full one is at least this many seconds old. Nodes that run rondo 0.1.0 reject
-    /// requests with this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) full_after_seconds: Option<u64>,
-    /// Back up all members of the cluster. If `to` is a directory, each member writes to that path on its own machine.
-    #[serde(default)]
-    pub(super) cluster: bool,
-}
 
 /// A validated request to back up this node.
 pub(super) struct Plan {
@@ -67,14 +44,6 @@ pub(super) struct Plan {
 
 /// A shard's state after its checkpoint, and a snapshot of its data files.
 type Store = (JobStart, ShardSnapshot);
-
-impl BackupOrder {
-    /// The request for a scheduled backup of the whole cluster.
-    pub(crate) fn scheduled(to: Location, full_after_seconds: u64) -> BackupOrder {
-        let full_after_seconds = Some(full_after_seconds);
-        BackupOrder { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
-    }
-}
 
 /// Validates a backup request against the node's state. If the destination is a directory, also checks that it can be
 /// opened and that the requested parent backup is suitable. For S3, which may be slow to respond, the backup job makes
@@ -216,19 +185,20 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     };
     let common = manifest.cover.as_ref().and_then(|cover| cover.common.as_ref());
     let is_good = common.is_none() && manifest.keyspace.is_none() && losses.is_empty();
-    let result = json!({
-        "backup": manifest.id,
-        "parent": manifest.parent,
-        "full_because": full_because,
-        "resumes": resumes,
-        "path": path.display().to_string(),
-        "records": manifest.records(),
-        "bytes": manifest.bytes(),
-        "losses": losses,
-        "common": common,
-        "epoch": manifest.cover.as_ref().map(|cover| cover.epoch),
-        "good": is_good && judge([manifest]).is_whole() == Some(true),
-    });
+    let result = BackupResult {
+        backup: manifest.id.clone(),
+        parent: manifest.parent.clone(),
+        full_because: full_because.cloned(),
+        resumes: Some(resumes),
+        path: path.display().to_string(),
+        records: manifest.records(),
+        bytes: manifest.bytes(),
+        losses: losses.clone(),
+        common: common.cloned(),
+        epoch: manifest.cover.as_ref().map(|cover| cover.epoch),
+        good: Some(is_good && judge([manifest]).is_whole() == Some(true)),
+        unknown: Map::new(),
+    };
     let (state, message) = match losses.first() {
         None => (JobState::Done, String::new()),
         Some(first) => (
@@ -236,7 +206,7 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
             format!("some data could not be read ({} errors); the first error: {first}", losses.len()),
         ),
     };
-    Ended { state, message, result }
+    Ended { state, message, result: Some(JobResult::Backup(result)) }
 }
 
 /// Checkpoints every shard, and takes the snapshots that the backup copies. Records the current topology in `manifest`.

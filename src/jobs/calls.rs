@@ -85,7 +85,7 @@ impl CallKind {
                 Ok(json!({ "record": jobs.backup_record.get(), "is_busy": jobs.is_backing_up(), "now": unix_millis() }))
             }
             CallKind::Prune => Ok(json!({ "job": jobs.prune(parse(question)?).map_err(refused)? })),
-            CallKind::ShowJob => jobs.find(id).map(|job| job.to_json()).ok_or_else(no_job),
+            CallKind::ShowJob => jobs.find(id).map(|job| json!(job.report())).ok_or_else(no_job),
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),
             CallKind::Keys => {
                 let report = jobs.lifecycle.with_node(KeyReport::of).map(|report| json!(report));

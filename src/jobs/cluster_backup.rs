@@ -14,11 +14,16 @@ use rondo_protocol::view::ClusterView;
 use rondo_shards::Node;
 use rondo_storage::JobProgress;
 use rondo_storage::backup::{BackupManifest, common_name};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::calls::{CallError, CallKind, ask};
 use super::coverage::{cover_of, judge};
-use super::{BackupOrder, Ended, Job, JobState, NotBegun, backup, unix_millis};
+use super::{Ended, Job, JobState, NotBegun, backup, unix_millis};
+use crate::admin_api::decode;
+use crate::admin_api::jobs::{
+    AcceptedJob, BackupOrder, BackupResult, ClusterBackupResult, JobReport, JobResult, ProgressReport,
+};
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 
@@ -30,8 +35,8 @@ pub(super) struct Plan {
     pattern: BackupManifest,
 }
 
-/// The outcome of one member's backup within a cluster backup: the JSON result of its backup job, or the error.
-type Part = Result<Value, CallError>;
+/// The outcome of one member's backup within a cluster backup: the result of its backup job, or the error.
+type Part = Result<BackupResult, CallError>;
 
 /// Validates the request against this node.
 pub(super) fn plan(lifecycle: &Lifecycle, mut order: BackupOrder) -> Result<Plan, NotBegun> {
@@ -67,7 +72,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
         if job.is_cancelled() {
             let message =
                 "the cluster backup was cancelled; the backups of the members that had finished are kept".to_owned();
-            return Ended { state: JobState::Cancelled, message, result: Value::Null };
+            return Ended { state: JobState::Cancelled, message, result: None };
         }
     }
     Ended::failed("the cluster kept changing during the backup; retry when the changes are complete")
@@ -84,10 +89,10 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
     let begun = ask(lifecycle, CallKind::Backup, members.iter().map(|node| (*node, question.clone())));
     let (mut ended, mut running) = (Vec::new(), Vec::new());
     for ((node, answer), shown) in members.into_iter().zip(begun).zip(shown) {
-        match answer {
-            Ok(answer) => {
-                let (job, now) = (answer["job"].clone(), Instant::now());
-                running.push(Running { node, job, heard_at: now, progress: (Value::Null, now), shown });
+        match answer.and_then(|answer| parse(&answer)) {
+            Ok(AcceptedJob { job }) => {
+                let now = Instant::now();
+                running.push(Running { node, job, heard_at: now, progress: (ProgressReport::default(), now), shown });
             }
             Err(error) => ended.push((node, Err(error))),
         }
@@ -104,7 +109,8 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
             let _ = ask(lifecycle, CallKind::CancelJob, questions(&running));
         }
         let mut answers = ask(lifecycle, CallKind::ShowJob, questions(&running)).into_iter();
-        running.retain_mut(|running| match answers.next().and_then(|answer| running.look(answer)) {
+        let mut next_report = || answers.next().map(|answer| parse(&answer?));
+        running.retain_mut(|running| match next_report().and_then(|report| running.look(report)) {
             Some(part) => {
                 ended.push((running.node, part));
                 false
@@ -115,19 +121,23 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
     ended
 }
 
+fn parse<T: DeserializeOwned>(answer: &Value) -> Result<T, CallError> {
+    decode(&answer.to_string()).map_err(|why| CallError::Refused(format!("the node's answer is invalid: {why}")))
+}
+
 /// A member's backup in progress.
 struct Running {
     node: NodeId,
-    job: Value,
+    job: u64,
     heard_at: Instant,
     /// The last reported progress of the member's backup, and when it last changed.
-    progress: (Value, Instant),
+    progress: (ProgressReport, Instant),
     shown: Arc<JobProgress>,
 }
 
 impl Running {
     /// Processes the response to one poll of the member's backup job. Returns the job's result if it has ended.
-    fn look(&mut self, answer: Result<Value, CallError>) -> Option<Part> {
+    fn look(&mut self, answer: Result<JobReport, CallError>) -> Option<Part> {
         let job = match answer {
             Ok(job) => job,
             // Keep waiting after a missed poll, because the link to the member may recover soon.
@@ -135,35 +145,34 @@ impl Running {
             Err(error) => return Some(Err(error)),
         };
         self.heard_at = Instant::now();
-        let progress = &job["progress"];
+        let progress = &job.progress;
         if *progress != self.progress.0 {
             self.progress = (progress.clone(), Instant::now());
         }
-        let share = progress["share"].as_f64().unwrap_or_default();
-        self.shown.done.store((share * JobProgress::WHOLE as f64) as u64, Ordering::Relaxed);
-        self.shown.keys.store(progress["keys"].as_u64().unwrap_or_default(), Ordering::Relaxed);
-        self.shown.bytes.store(progress["bytes"].as_u64().unwrap_or_default(), Ordering::Relaxed);
-        match job["state"].as_str() {
+        self.shown.done.store((progress.share * JobProgress::WHOLE as f64) as u64, Ordering::Relaxed);
+        self.shown.keys.store(progress.keys, Ordering::Relaxed);
+        self.shown.bytes.store(progress.bytes, Ordering::Relaxed);
+        match job.state {
             // Give up on a stalled member, so that its failing disk or hanging mount does not hold up the other
             // members' backups.
-            Some("running") if BACKUP_STALL_MAX < self.progress.1.elapsed() => Some(Err(CallError::Refused(format!(
-                "the node's backup has made no progress for {BACKUP_STALL_MAX:?}"
-            )))),
-            Some("running") => None,
-            Some("done" | "damaged") => Some(Ok(job["result"].clone())),
-            _ => Some(Err(CallError::Refused(job["message"].as_str().unwrap_or_default().to_owned()))),
+            JobState::Running if BACKUP_STALL_MAX < self.progress.1.elapsed() => Some(Err(CallError::Refused(
+                format!("the node's backup has made no progress for {BACKUP_STALL_MAX:?}"),
+            ))),
+            JobState::Running => None,
+            JobState::Done | JobState::Damaged => Some(parse(&job.result.unwrap_or_default())),
+            JobState::Failed | JobState::Cancelled => Some(Err(CallError::Refused(job.message))),
         }
     }
 }
 
 /// Returns the topology epoch in which a member's backup was made, or `None` if it is unknown.
 fn epoch_of(part: &Part) -> Option<u64> {
-    part.as_ref().ok()?["epoch"].as_u64()
+    part.as_ref().ok()?.epoch
 }
 
 fn is_well(part: &Part) -> bool {
     match part {
-        Ok(result) => result["losses"].as_array().is_none_or(Vec::is_empty),
+        Ok(result) => result.losses.is_empty(),
         // An unreachable member is not an error by itself, because other replicas hold its keys too.
         Err(CallError::Unanswered(_)) => true,
         Err(CallError::Refused(_)) => false,
@@ -173,8 +182,8 @@ fn is_well(part: &Part) -> bool {
 /// Computes the final result of a cluster backup job, including whether any keys may be missing from it.
 fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> Ended {
     let name = |node: &NodeId| view.ring.node(*node).map_or_else(|| node.to_string(), |node| node.name.clone());
-    let made = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().ok()?)));
-    let made: BTreeMap<String, &Value> = made.collect();
+    let made = parts.iter().filter_map(|(node, part)| Some((name(node), part.clone().ok()?)));
+    let made: BTreeMap<String, BackupResult> = made.collect();
     let missing = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().err()?.to_string())));
     let missing: BTreeMap<String, String> = missing.collect();
     // Determine which keys may be missing, using the same logic as a restore.
@@ -184,28 +193,28 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     let coverage = judge(&made.keys().map(manifest).collect::<Vec<_>>());
     // Count only member backups that report no data loss. Exclude those from rondo 0.1.0, which may omit keys; their
     // results lack the field `good`.
-    let intact = made.iter().filter(|(_, result)| result["good"].is_boolean() && result["losses"] == json!([]));
+    let intact = made.iter().filter(|(_, result)| result.good.is_some() && result.losses.is_empty());
     let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
     let is_good = plan.order.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);
-    let sum = |field: &str| made.values().map(|result| result[field].as_u64().unwrap_or_default()).sum::<u64>();
-    let result = json!({
-        "backup": plan.common,
-        "epoch": view.epoch,
-        "records": sum("records"),
-        "bytes": sum("bytes"),
-        "members": made,
-        "missing": missing,
-        "whole": coverage.is_whole(),
-        "good": is_good,
-        "coverage": coverage,
-    });
     if made.is_empty() {
         let why = missing.into_iter().map(|(node, why)| format!("{node}: {why}")).collect::<Vec<_>>().join("; ");
         return Ended::failed(format!("no member could make its backup: {why}"));
     }
     let is_well = parts.values().all(is_well) && coverage.is_whole() == Some(true);
     let state = if is_well { JobState::Done } else { JobState::Damaged };
-    Ended { state, message: coverage.lines().join("; "), result }
+    let message = coverage.lines().join("; ");
+    let result = ClusterBackupResult {
+        backup: plan.common.clone(),
+        epoch: view.epoch,
+        records: made.values().map(|result| result.records).sum(),
+        bytes: made.values().map(|result| result.bytes).sum(),
+        members: made,
+        missing,
+        whole: coverage.is_whole(),
+        good: Some(is_good),
+        coverage,
+    };
+    Ended { state, message, result: Some(JobResult::ClusterBackup(result)) }
 }
 
 #[cfg(test)]
@@ -216,10 +225,11 @@ mod tests {
     fn a_member_without_progress_is_given_up() {
         let Some(long_ago) = Instant::now().checked_sub(BACKUP_STALL_MAX + JOB_SILENCE_MAX) else { return };
         let look = |keys: u64| {
-            let (job, progress) = (Value::Null, (json!({ "keys": 1 }), long_ago));
+            let progress = (ProgressReport { keys: 1, ..ProgressReport::default() }, long_ago);
             let mut running =
-                Running { node: NodeId(1), job, heard_at: Instant::now(), progress, shown: Arc::default() };
-            running.look(Ok(json!({ "state": "running", "progress": { "keys": keys } })))
+                Running { node: NodeId(1), job: 1, heard_at: Instant::now(), progress, shown: Arc::default() };
+            let progress = ProgressReport { keys, ..ProgressReport::default() };
+            running.look(Ok(JobReport { progress, ..Job::new(1, crate::jobs::JobKind::Backup).report() }))
         };
         assert!(matches!(look(1), Some(Err(CallError::Refused(_)))) && look(2).is_none());
     }

@@ -13,10 +13,10 @@ use rondo_protocol::ring::{Ring, RingNode, VNode, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
 use rondo_storage::backup::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// Describes which keys may be missing from a set of backups, according to their manifests.
-#[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Coverage {
     /// The IDs of backups whose completeness cannot be checked, because an older version of rondo made them.
     pub(crate) unknown: Vec<String>,
@@ -27,7 +27,7 @@ pub(crate) struct Coverage {
 }
 
 /// The part of a keyspace whose keys may be missing from a set of backups.
-#[derive(Serialize, Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Gap {
     pub(crate) keyspace: String,
     /// The number of virtual nodes whose keys may be missing from the backups.

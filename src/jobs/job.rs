@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rondo_storage::JobProgress;
-use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::unix_millis;
+use crate::admin_api::jobs::{JobReport, JobResult, JobState, ProgressReport};
+use crate::admin_api::json_of;
 
 /// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,19 +28,7 @@ pub(crate) struct Ended {
     pub(crate) state: JobState,
     /// A human-readable message; may be empty.
     pub(crate) message: String,
-    pub(crate) result: Value,
-}
-
-#[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum JobState {
-    Running,
-    /// Finished without finding damage.
-    Done,
-    /// Finished, but found damage.
-    Damaged,
-    Failed,
-    Cancelled,
+    pub(crate) result: Option<JobResult>,
 }
 
 #[derive(Debug)]
@@ -101,34 +89,58 @@ impl Job {
         *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some((unix_millis() / 1000, ended));
     }
 
-    pub(crate) fn to_json(&self) -> Value {
+    /// `None` while the job runs.
+    pub(crate) fn ended(&self) -> Option<Ended> {
+        self.end.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(_, ended)| ended.clone())
+    }
+
+    pub(crate) fn report(&self) -> JobReport {
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         let sum = |of: fn(&JobProgress) -> u64| progress.iter().map(|shard| of(shard)).sum::<u64>();
         let done = sum(|shard| shard.done.load(Ordering::Relaxed));
         let whole = JobProgress::WHOLE * progress.len().max(1) as u64;
         let end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
         let state = end.as_ref().map_or(JobState::Running, |(_, ended)| ended.state);
-        json!({
-            "id": self.id,
-            "kind": self.kind.word(),
-            "state": state,
-            "began_unix": self.began_unix,
-            "ended_unix": end.as_ref().map(|(at, _)| at),
-            "progress": {
-                "share": (done as f64 / whole as f64).min(1.0),
-                "keys": sum(|shard| shard.keys.load(Ordering::Relaxed)),
-                "bytes": sum(|shard| shard.bytes.load(Ordering::Relaxed)),
+        JobReport {
+            id: self.id,
+            kind: self.kind.word().to_owned(),
+            state,
+            began_unix: self.began_unix,
+            ended_unix: end.as_ref().map(|(at, _)| *at),
+            progress: ProgressReport {
+                share: (done as f64 / whole as f64).min(1.0),
+                keys: sum(|shard| shard.keys.load(Ordering::Relaxed)),
+                bytes: sum(|shard| shard.bytes.load(Ordering::Relaxed)),
             },
-            "message": end.as_ref().map(|(_, ended)| ended.message.as_str()).unwrap_or_default(),
-            "result": end.as_ref().map_or(&Value::Null, |(_, ended)| &ended.result),
-        })
+            message: end.as_ref().map(|(_, ended)| ended.message.clone()).unwrap_or_default(),
+            result: end.as_ref().and_then(|(_, ended)| ended.result.as_ref()).map(json_of),
+        }
     }
 }
 
 impl Ended {
     /// The result of a failed job.
     pub(crate) fn failed(message: impl ToString) -> Ended {
-        Ended { state: JobState::Failed, message: message.to_string(), result: Value::Null }
+        Ended { state: JobState::Failed, message: message.to_string(), result: None }
+    }
+
+    /// True if the job has made a backup that holds every key of the cluster.
+    pub(crate) fn is_good_backup(&self) -> bool {
+        match &self.result {
+            Some(JobResult::Backup(result)) => result.good == Some(true),
+            Some(JobResult::ClusterBackup(result)) => result.good == Some(true),
+            Some(JobResult::Prune(_) | JobResult::Scrub(_) | JobResult::Repair(_)) | None => false,
+        }
+    }
+
+    /// The reasons why a cluster backup is not good: the error of each member without a backup, then the message.
+    pub(crate) fn backup_problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if let Some(JobResult::ClusterBackup(result)) = &self.result {
+            problems.extend(result.missing.iter().map(|(member, why)| format!("{member}: {why}")));
+        }
+        problems.push(self.message.clone());
+        problems
     }
 }
 

@@ -24,19 +24,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::http::StatusCode;
 use rondo_shards::{JobStart, ShardJob};
 use rondo_storage::JobProgress;
-use serde_json::{Value, json};
 
+use crate::admin_api::jobs::{BackupOrder, JobList, JobReport, JobState, RepairOrder, ScrubOrder};
 use crate::backups::schedule::announce;
 use crate::backups::{BackupRecord, RecordFile};
 use crate::limits::JOBS_REMEMBERED;
 use crate::supervisor::Lifecycle;
 
-pub(crate) use backup::{BackupOrder, check_target};
-pub(crate) use job::{Ended, Job, JobKind, JobState};
+pub(crate) use backup::check_target;
+pub(crate) use job::{Ended, Job, JobKind};
 pub(crate) use prune::PruneOrder;
-pub(crate) use repair::RepairOrder;
 pub(crate) use schedule::{ScrubSchedule, start as start_scrub_schedule};
-pub(crate) use scrub::ScrubOrder;
 pub(crate) use totals::Totals;
 
 /// The reason why a job was not started.
@@ -95,7 +93,7 @@ impl Jobs {
     pub(crate) fn backup(&self, order: BackupOrder, common: Option<String>) -> Result<u64, NotBegun> {
         let (record, began_at) = (Arc::clone(&self.backup_record), unix_millis());
         let note = move |lifecycle: &Lifecycle, ended: Ended| {
-            if ended.result["good"] == true {
+            if ended.is_good_backup() {
                 announce(lifecycle, &record, &BackupRecord { good_at: began_at, ..BackupRecord::default() });
             }
             ended
@@ -197,15 +195,15 @@ impl Jobs {
     }
 
     /// The last jobs, newest first.
-    pub(crate) fn to_json(&self) -> Value {
+    pub(crate) fn list(&self) -> JobList {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        json!({ "jobs": kept.jobs.iter().rev().map(|job| job.to_json()).collect::<Vec<_>>() })
+        JobList { jobs: kept.jobs.iter().rev().map(|job| job.report()).collect() }
     }
 
-    /// The most recent finished job of the given kind, as JSON.
-    pub(crate) fn last_ended(&self, kind: JobKind) -> Option<Value> {
+    /// The most recent finished job of the given kind.
+    pub(crate) fn last_ended(&self, kind: JobKind) -> Option<JobReport> {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.jobs.iter().rev().find(|job| job.kind == kind && !job.is_running()).map(|job| job.to_json())
+        kept.jobs.iter().rev().find(|job| job.kind == kind && !job.is_running()).map(|job| job.report())
     }
 }
 
@@ -264,7 +262,7 @@ mod tests {
     }
 
     fn done() -> Ended {
-        Ended { state: JobState::Done, message: String::new(), result: Value::Null }
+        Ended { state: JobState::Done, message: String::new(), result: None }
     }
 
     #[test]
@@ -290,7 +288,7 @@ mod tests {
             while !job.is_cancelled() {
                 std::thread::yield_now();
             }
-            Ended { state: JobState::Cancelled, message: String::new(), result: Value::Null }
+            Ended { state: JobState::Cancelled, message: String::new(), result: None }
         });
         assert!(jobs.cancel(id.expect("free")));
         assert!(!jobs.cancel(77));
@@ -300,7 +298,7 @@ mod tests {
             }
             std::thread::yield_now();
         };
-        assert_eq!(ended["state"], "cancelled");
+        assert_eq!(ended.state, JobState::Cancelled);
     }
 
     #[test]
@@ -311,9 +309,8 @@ mod tests {
                 std::thread::yield_now();
             }
         }
-        let json = jobs.to_json();
-        let kept = json["jobs"].as_array().expect("a list");
+        let kept = jobs.list().jobs;
         assert_eq!(kept.len(), JOBS_REMEMBERED);
-        assert_eq!(kept[1]["state"], "failed");
+        assert_eq!(kept[1].state, JobState::Failed);
     }
 }

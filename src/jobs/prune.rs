@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use rondo_storage::backup::{BackupError, Repository};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{Ended, Job, JobState, unix_millis};
+use crate::admin_api::jobs::{JobResult, PruneResult};
 use crate::backups::Location;
 use crate::backups::retention::{Pruned, Retention, prune};
 use crate::supervisor::Lifecycle;
@@ -47,6 +47,10 @@ pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended
             .first()
             .map(|first| format!("backups that cannot be read were not pruned; the first is {first}"))
             .unwrap_or_default(),
-        result: json!({ "removed": pruned.removed.len(), "bytes": pruned.bytes, "kept": pruned.kept }),
+        result: Some(JobResult::Prune(PruneResult {
+            removed: pruned.removed.len(),
+            bytes: pruned.bytes,
+            kept: pruned.kept,
+        })),
     })
 }

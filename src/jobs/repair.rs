@@ -10,22 +10,11 @@ use rondo_protocol::ring::Copies;
 use rondo_protocol::stats::Stats;
 use rondo_shards::{Node, RepairView};
 use rondo_storage::JobProgress;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{Ended, Job, JobState, NotBegun};
+use crate::admin_api::jobs::{JobResult, RepairOrder, RepairResult};
 use crate::limits::JOB_LOOK_INTERVAL;
 use crate::supervisor::Lifecycle;
-
-/// The parameters of a repair request.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RepairOrder {
-    /// Repair only this keyspace, and those with the same number of replicas.
-    pub(crate) keyspace: Option<String>,
-    /// Compare only with this node.
-    pub(crate) node: Option<String>,
-}
 
 /// Validates the request, and returns the command for the shards.
 pub(super) fn plan(lifecycle: &Lifecycle, order: &RepairOrder) -> Result<RepairCommand, NotBegun> {
@@ -113,12 +102,12 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
             (JobState::Done, format!("{missed} comparisons could not be made: {why}"))
         }
     };
-    let result = json!({
-        "comparisons": (state == JobState::Done).then(|| asked - missed),
-        "out_of_reach": missed,
-        "objects": grown(|stats| stats.repair_objects),
-        "bytes": grown(|stats| stats.repair_moved_bytes),
-        "seconds": began.elapsed().as_secs_f64(),
-    });
-    Ended { state, message, result }
+    let result = RepairResult {
+        comparisons: (state == JobState::Done).then(|| asked - missed),
+        out_of_reach: missed,
+        objects: grown(|stats| stats.repair_objects),
+        bytes: grown(|stats| stats.repair_moved_bytes),
+        seconds: began.elapsed().as_secs_f64(),
+    };
+    Ended { state, message, result: Some(JobResult::Repair(result)) }
 }

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{JobKind, Jobs, NotBegun, ScrubOrder, unix_millis};
+use super::{JobKind, Jobs, NotBegun, unix_millis};
+use crate::admin_api::jobs::ScrubOrder;
 use crate::limits::SCRUB_LOOK_INTERVAL;
 
 /// The name of the file, in the data directory, that stores the time of the last scrub.

@@ -7,21 +7,11 @@ use rondo_protocol::trouble::Trouble;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store, rest_times};
 use rondo_storage::{Keyring, damaged_parts};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
+use crate::admin_api::jobs::{DamagedPlace, JobResult, ScrubOrder, ScrubResult};
 use crate::limits::SCRUB_SHARE_PERCENT;
 use crate::supervisor::Lifecycle;
-
-/// The parameters of a scrub request.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ScrubOrder {
-    /// The percentage of time that each shard's scrub thread may work, 1 to 100. The default is the same as for
-    /// scheduled scrubs.
-    pub(crate) share_percent: Option<u8>,
-}
 
 /// A validated scrub request.
 pub(super) struct Plan {
@@ -89,7 +79,10 @@ fn check_directory(plan: &Plan, found: &mut Scrubbed) {
 }
 
 fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
-    let result = json!(found);
+    let Scrubbed { objects, files, bytes, damaged, .. } = found;
+    let damage =
+        found.damage.iter().map(|damage| DamagedPlace { place: damage.place.clone(), what: damage.what.clone() });
+    let result = Some(JobResult::Scrub(ScrubResult { objects, files, bytes, damaged, damage: damage.collect() }));
     let first = found.damage.first().map(|damage| format!("{}: {}", damage.place, damage.what));
     for damage in &found.damage {
         tracing::error!(

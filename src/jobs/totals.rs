@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Ended, JobKind, JobState, unix_millis};
+use crate::admin_api::jobs::JobResult;
 
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
@@ -21,16 +22,15 @@ pub(crate) struct Totals {
 impl Totals {
     /// Counts a job that has ended.
     pub(super) fn count(&self, kind: JobKind, ended: &Ended) {
-        let add = |total: &AtomicU64, field: &str| {
-            total.fetch_add(ended.result[field].as_u64().unwrap_or_default(), Ordering::Relaxed);
-        };
         let is_whole = matches!(ended.state, JobState::Done | JobState::Damaged);
         let now = unix_millis() / 1000;
         match kind {
             JobKind::Scrub => {
-                add(&self.scrub_objects, "objects");
-                add(&self.scrub_bytes, "bytes");
-                add(&self.scrub_damaged, "damaged");
+                if let Some(JobResult::Scrub(result)) = &ended.result {
+                    self.scrub_objects.fetch_add(result.objects, Ordering::Relaxed);
+                    self.scrub_bytes.fetch_add(result.bytes, Ordering::Relaxed);
+                    self.scrub_damaged.fetch_add(result.damaged, Ordering::Relaxed);
+                }
                 if is_whole {
                     self.scrubs.fetch_add(1, Ordering::Relaxed);
                     self.scrub_ended_at.store(now, Ordering::Relaxed);
@@ -40,7 +40,9 @@ impl Totals {
             // each member as its own backup.
             JobKind::Repair | JobKind::ClusterBackup | JobKind::Prune => {}
             JobKind::Backup if is_whole => {
-                add(&self.backup_bytes, "bytes");
+                if let Some(JobResult::Backup(result)) = &ended.result {
+                    self.backup_bytes.fetch_add(result.bytes, Ordering::Relaxed);
+                }
                 self.backups.fetch_add(1, Ordering::Relaxed);
                 self.backup_ended_at.store(now, Ordering::Relaxed);
             }

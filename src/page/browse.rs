@@ -10,29 +10,29 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::peer::FetchAnswer;
-use serde_json::{Value, json};
 
 use super::Query;
 use crate::admin::{Refusal, refusal};
-use crate::cli::text::{set_bytes, unix_millis_of};
+use crate::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64};
+use crate::cli::text::unix_millis_of;
 use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
 
-/// Returns one page of keys as JSON, with the cursor of the next page.
-pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<Value, Refusal> {
+/// Returns one page of keys, with the cursor of the next page.
+pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<KeyListing, Refusal> {
     let wanted = KeysWanted::new().prefix(&query.prefix).cursor(query.cursor).count(PAGE_KEYS);
     let page = client.keys(&wanted, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)?;
-    let keys: Vec<Value> = page.keys.iter().map(|key| set_bytes(json!({}), "key", key)).collect();
-    Ok(json!({ "keys": keys, "cursor": page.next.map(|next| next.to_string()) }))
+    let keys = page.keys.iter().map(|key| text_or_base64(key)).map(|(key, key_base64)| ListedKey { key, key_base64 });
+    Ok(KeyListing { keys: keys.collect(), cursor: page.next.map(|next| next.to_string()) })
 }
 
 pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Refusal> {
     client.get(&query.key, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)
 }
 
-/// Formats a key's values as JSON: the first bytes of each value, with its size and expiry time. `found` is the result
-/// of an ordinary read, which has only the earliest expiry time. The individual times come from the replicas' responses
-/// in `holdings`.
-pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Value {
+/// Describes a key's values: the first bytes of each value, with its size and expiry time. `found` is the result of an
+/// ordinary read, which has only the earliest expiry time. The individual times come from the replicas' responses in
+/// `holdings`.
+pub(crate) fn key_values(key: &[u8], found: &Get, holdings: &[Holding]) -> KeyValues {
     let objects = holdings.iter().filter_map(|holding| match &holding.answer {
         Some(FetchAnswer::Object(object)) => Some(object),
         Some(FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_)) | None => None,
@@ -40,15 +40,16 @@ pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Valu
     let merged = objects.cloned().reduce(|all, next| all.merge(&next, ConflictPolicy::Siblings, &mut BytesMut::new()));
     let mut siblings: Vec<_> = merged.iter().flat_map(|object| object.siblings()).map(|it| it.kind).collect();
     siblings.sort_by_key(|kind| kind.expires_at().map_or(u64::MAX, Hlc::millis));
-    let value_json = |value: &Bytes| {
+    let listed = |value: &Bytes| {
         // Siblings may have equal bytes, so each one is used once.
         let equal = siblings.iter().rposition(|kind| kind.value() == Some(value));
         let own = equal.map(|index| siblings.remove(index).expires_at().map(Hlc::millis));
         let expires_at = own.unwrap_or(found.expires_at.map(unix_millis_of));
-        let about = json!({ "bytes": value.len(), "digest": value_digest(value), "expires_at": expires_at });
-        set_bytes(about, "value", beginning(value, PAGE_VALUE_BYTES_MAX / found.values.len()))
+        let (text, value_base64) = text_or_base64(beginning(value, PAGE_VALUE_BYTES_MAX / found.values.len()));
+        ListedValue { value: text, value_base64, bytes: value.len(), digest: value_digest(value), expires_at }
     };
-    set_bytes(json!({ "values": found.values.iter().map(value_json).collect::<Vec<_>>() }), "key", key)
+    let (key, key_base64) = text_or_base64(key);
+    KeyValues { key, key_base64, values: found.values.iter().map(listed).collect() }
 }
 
 /// Returns a hash that identifies a value. The admin port may truncate the values in a response, so it includes this

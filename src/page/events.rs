@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use rondo_shards::{DiskCondition, NodeStatus, PeerStatus, Phase};
-use serde::Serialize;
-use serde_json::Value;
 
+use crate::admin_api::jobs::JobList;
+use crate::admin_api::overview::NodeEvent;
 use crate::jobs::unix_millis;
 use crate::limits::EVENTS_KEPT;
 
@@ -16,14 +16,7 @@ pub(super) struct Events {
     /// The last known state of each node and job, by name.
     facts: BTreeMap<String, String>,
     /// The recent events, newest first.
-    pub(super) events: VecDeque<Event>,
-}
-
-#[derive(Serialize, Clone, PartialEq, Eq, Debug)]
-pub(super) struct Event {
-    unix_ms: u64,
-    text: String,
-    is_trouble: bool,
+    pub(super) events: VecDeque<NodeEvent>,
 }
 
 /// The status text that the admin web page shows for a healthy node.
@@ -31,12 +24,10 @@ pub(super) const ANSWERS: &str = "answers";
 
 impl Events {
     /// Records an event for each node or job whose state has changed since the last call.
-    pub(super) fn look(&mut self, status: &NodeStatus, jobs: &Value) {
+    pub(super) fn look(&mut self, status: &NodeStatus, jobs: &JobList) {
         let members = status.peers.iter().map(|peer| (peer.name.clone(), state_of_peer(status, peer)));
         let members = members.chain([(status.name.clone(), own_state(status))]);
-        let jobs = jobs["jobs"].as_array().into_iter().flatten().filter_map(|job| {
-            Some((format!("{} {}", job["kind"].as_str()?, job["id"]), job["state"].as_str()?.to_owned()))
-        });
+        let jobs = jobs.jobs.iter().map(|job| (format!("{} {}", job.kind, job.id), job.state.word().to_owned()));
         self.learn(unix_millis(), members.chain(jobs).collect());
     }
 
@@ -45,7 +36,7 @@ impl Events {
         if !self.facts.is_empty() {
             for (about, state) in facts.iter().filter(|(about, state)| self.facts.get(*about) != Some(*state)) {
                 let is_trouble = !matches!(state.as_str(), ANSWERS | "catches up" | "running" | "done" | "cancelled");
-                self.events.push_front(Event { unix_ms, text: format!("{about} {state}"), is_trouble });
+                self.events.push_front(NodeEvent { unix_ms, text: format!("{about} {state}"), is_trouble });
             }
             self.events.truncate(EVENTS_KEPT);
         }

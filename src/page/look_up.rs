@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 
-use axum::Json;
 use axum::http::StatusCode;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
@@ -16,14 +15,13 @@ use rondo_protocol::ring::{ObjectKey, shard_of};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::FetchAnswer;
 use rondo_shards::Node;
-use serde_json::{Value, json};
 
 use crate::admin::{Refusal, refusal, silent};
-use crate::cli::text::set_bytes;
+use crate::admin_api::keys::{KeyLocation, KeyReplica, KeyVersion, text_or_base64};
 use crate::metrics::refusal_word;
 
-/// Queries the replicas of a key, and returns their versions as JSON.
-pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<Value>, Refusal> {
+/// Queries the replicas of a key, and returns their versions.
+pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<KeyLocation, Refusal> {
     let view = node.view();
     if view.keyspace(keyspace).is_none() {
         let names: Vec<&str> = view.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
@@ -38,10 +36,10 @@ pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<V
             format!("cannot look up the key, and no replica was queried: {}", refusal_word(why)),
         )
     })?;
-    Ok(Json(answer_json(&view, node.lineages().len(), &key, &holdings)))
+    Ok(key_location(&view, node.lineages().len(), &key, &holdings))
 }
 
-fn answer_json(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[Holding]) -> Value {
+fn key_location(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[Holding]) -> KeyLocation {
     let vnode = view.ring.vnode(key.token());
     let shard = u16::try_from(shards).ok().and_then(core::num::NonZeroU16::new).map(|shards| shard_of(vnode, shards).0);
     // Collect the replicas' digests to see whether they agree. A replica that does not have the key takes part with
@@ -53,18 +51,20 @@ fn answer_json(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[H
         FetchAnswer::Refused(_) => None,
     });
     let told: BTreeSet<Option<u64>> = told.collect();
-    let answer = json!({
-        "keyspace": String::from_utf8_lossy(key.keyspace()),
-        "token": format!("{:032x}", key.token().0),
-        "vnode": vnode.0,
-        "shard": shard,
-        "do_agree": told.len() < 2,
-        "replicas": holdings.iter().map(|holding| holding_json(view, holding)).collect::<Vec<_>>(),
-    });
-    set_bytes(answer, "key", key.key())
+    let (text, key_base64) = text_or_base64(key.key());
+    KeyLocation {
+        keyspace: String::from_utf8_lossy(key.keyspace()).into_owned(),
+        key: text,
+        key_base64,
+        token: format!("{:032x}", key.token().0),
+        vnode: vnode.0,
+        shard,
+        do_agree: told.len() < 2,
+        replicas: holdings.iter().map(|holding| replica(view, holding)).collect(),
+    }
 }
 
-fn holding_json(view: &ClusterView, holding: &Holding) -> Value {
+fn replica(view: &ClusterView, holding: &Holding) -> KeyReplica {
     let node = view.ring.node(holding.node);
     let (state, digest, object) = match &holding.answer {
         None => ("silent", None, None),
@@ -76,27 +76,26 @@ fn holding_json(view: &ClusterView, holding: &Holding) -> Value {
         Some(FetchAnswer::Digest(digest)) => ("holds", Some(*digest), None),
         Some(FetchAnswer::Refused(refusal)) => (refusal_word(*refusal), None, None),
     };
-    json!({
-        "node": node.map_or_else(|| holding.node.to_string(), |node| node.name.clone()),
-        "rack": node.map(|node| &node.rack),
-        "state": state,
-        "digest": digest.map(|digest| format!("{digest:016x}")),
-        "versions": object.map(|object| versions_json(view, object)).unwrap_or_default(),
-    })
+    KeyReplica {
+        node: node.map_or_else(|| holding.node.to_string(), |node| node.name.clone()),
+        rack: node.map(|node| node.rack.clone()),
+        state: state.to_owned(),
+        digest: digest.map(|digest| format!("{digest:016x}")),
+        versions: object.map(|object| versions(view, object)).unwrap_or_default(),
+    }
 }
 
-fn versions_json(view: &ClusterView, object: &EncodedObject) -> Vec<Value> {
+fn versions(view: &ClusterView, object: &EncodedObject) -> Vec<KeyVersion> {
     let version = |Sibling { dot, kind }: Sibling<'_>| {
         let writer = view.ring.node(dot.actor.node);
-        json!({
-            "written_unix_ms": dot.hlc.millis(),
-            "written_by": writer.map_or_else(|| dot.actor.node.to_string(), |node| node.name.clone()),
-            "incarnation": dot.actor.incarnation.0,
-            // The dot is a version's unique ID: two replicas with the same dot hold the same write.
-            "dot": format!("{:016x}", dot.hlc.0),
-            "value_bytes": kind.value().map(<[u8]>::len),
-            "expires_unix_ms": kind.expires_at().map(Hlc::millis),
-        })
+        KeyVersion {
+            written_unix_ms: dot.hlc.millis(),
+            written_by: writer.map_or_else(|| dot.actor.node.to_string(), |node| node.name.clone()),
+            incarnation: dot.actor.incarnation.0,
+            dot: format!("{:016x}", dot.hlc.0),
+            value_bytes: kind.value().map(<[u8]>::len),
+            expires_unix_ms: kind.expires_at().map(Hlc::millis),
+        }
     };
     object.siblings().map(version).collect()
 }

@@ -11,6 +11,8 @@ mod history;
 mod look_up;
 mod overview;
 mod query;
+#[cfg(test)]
+mod script_tests;
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -23,7 +25,7 @@ use rondo_shards::NodeStatus;
 
 use crate::jobs::{Jobs, unix_millis};
 use crate::metrics::shard_threads;
-pub(crate) use browse::{get_values, list_keys, value_digest, values_json};
+pub(crate) use browse::{get_values, key_values, list_keys, value_digest};
 use events::Events;
 use history::History;
 pub(crate) use look_up::look_up;
@@ -72,7 +74,7 @@ impl Memory {
     /// [`crate::limits::HISTORY_INTERVAL`].
     pub(crate) fn look(&mut self, status: &NodeStatus, jobs: &Jobs) {
         self.history.look(Instant::now(), status, &shard_threads());
-        self.events.look(status, &jobs.to_json());
+        self.events.look(status, &jobs.list());
         self.looked_unix_ms = unix_millis();
     }
 }

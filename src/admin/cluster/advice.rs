@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use rondo_protocol::access::NodeKey;
 use rondo_protocol::topology::{Goal, Member, Topology, TopologyChange};
 use rondo_shards::NodeStatus;
-use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::moves::{balanced, moves_json};
+use super::moves::{balanced, move_plan};
 use crate::admin::{Refusal, conflict};
+use crate::admin_api::cluster::{Advice, AdviceReport, NewNodeEstimate};
 use crate::limits::ADVICE_LOOK_TIME;
 use crate::metrics::shard_threads;
 
@@ -26,14 +25,6 @@ const FULL: f64 = 0.7;
 /// Removing a node is advised if the CPU and disk utilisation would stay below this fraction without it.
 const IDLE: f64 = 0.2;
 
-#[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
-#[serde(rename_all = "lowercase")]
-enum Advice {
-    Add,
-    Stay,
-    Remove,
-}
-
 /// Decides whether to advise adding or removing a node. `core` and `disk` are the CPU and disk utilisation, from 0 to
 /// 1. `nodes` is the number of nodes, and `copies` the number of replicas per key.
 fn judge(core: f64, disk: f64, nodes: usize, copies: usize) -> Advice {
@@ -46,7 +37,7 @@ fn judge(core: f64, disk: f64, nodes: usize, copies: usize) -> Advice {
 }
 
 /// Samples CPU and disk utilisation, and plans the ring with one more node.
-pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, Refusal> {
+pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<AdviceReport, Refusal> {
     let (core, disk) = (core_share(), disk_share(status));
     let copies = topology.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     let owners = topology.owners.iter().collect::<BTreeSet<_>>().len();
@@ -72,17 +63,18 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
     let joined = racks.into_iter().map(join).collect::<Result<Vec<_>, Refusal>>()?;
     let best = joined.into_iter().min_by_key(fullest);
     let (rack, joined, goal) = best.ok_or_else(|| conflict("the cluster has no members"))?;
-    let moves = moves_json(&joined, &goal, status)?;
-    let own = moves["members"].as_array().into_iter().flatten().find(|member| member["name"] == status.name.as_str());
-    let kept = |field: &str| own.and_then(|own| own[field].as_f64()).unwrap_or(0.0);
-    let left = if kept("kept_vnodes") == 0.0 { 1.0 } else { kept("kept_vnodes_then") / kept("kept_vnodes") };
-    Ok(json!({
-        "node": status.name, "advice": advice, "core_share": core, "disk_share": disk,
-        "newcomer": {
-            "rack": Some(rack).filter(|rack| rack != NEW_RACK), "core_share": core * left, "disk_share": disk * left,
-            "bytes": moves["bytes"], "seconds": moves["seconds"], "members": moves["members"],
-        },
-    }))
+    let moves = move_plan(&joined, &goal, status)?;
+    let own = moves.members.iter().find(|member| member.name == status.name && member.kept_vnodes != 0);
+    let left = own.map_or(1.0, |own| own.kept_vnodes_then as f64 / own.kept_vnodes as f64);
+    let newcomer = NewNodeEstimate {
+        rack: Some(rack).filter(|rack| rack != NEW_RACK),
+        core_share: core * left,
+        disk_share: disk * left,
+        bytes: moves.bytes,
+        seconds: moves.seconds,
+        members: moves.members,
+    };
+    Ok(AdviceReport { node: status.name.clone(), advice, core_share: core, disk_share: disk, newcomer })
 }
 
 /// The CPU utilisation of the busiest executor, from 0 to 1.

@@ -6,63 +6,41 @@ use axum::http::StatusCode;
 use rondo_protocol::topology::Topology;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, QuorumKind};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Map;
 
 use crate::admin::{Refusal, refusal};
+use crate::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
 use crate::cli::text::ttl_word;
 use crate::config::keyspaces::{
     is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word, quorum_word, with_defaults,
 };
 
-/// The settings of a keyspace, written as in the configuration file.
-#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
-pub(crate) struct KeyspaceOrder {
-    /// The name of the keyspace: 1 to 64 characters from a-z 0-9 _ -
-    pub(crate) name: String,
-    /// How concurrent writes are resolved: lww (the last write wins), siblings (all are kept until a client merges
-    /// them) or register (a majority agrees on their order: for counters, locks and compare-and-set) [default: lww]
-    #[arg(long, value_name = "POLICY")]
-    pub(crate) policy: Option<String>,
-    /// Replicas of each key, 1 to 16; limited by the number of nodes [default: 3]
-    #[arg(long, value_name = "N")]
-    pub(crate) replicas: Option<u8>,
-    /// Replicas that a read waits for by default: one, quorum, all or a number [default: quorum]
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) read: Option<String>,
-    /// Durable copies that a write waits for by default: one, quorum, all or a number [default: quorum]
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) write: Option<String>,
-    /// Default kind of quorum: sloppy (other nodes may substitute for unreachable replicas) or strict [default: sloppy]
-    #[arg(long, value_name = "KIND")]
-    pub(crate) quorum: Option<String>,
-    /// Time to live of values written without one: 30s, 12h, 90d or never [default: the maximum]
-    #[arg(long, value_name = "TIME")]
-    pub(crate) ttl: Option<String>,
-    /// Maximum time to live of a value: 30s, 12h, 90d or never [default: never]
-    #[arg(long, value_name = "TIME")]
-    pub(crate) ttl_max: Option<String>,
-}
-
-/// Lists all keyspaces with their effective settings, as JSON. Register (compare-and-set) keyspaces use strict majority
-/// quorums, whatever is configured. The only exception is `read = one`, which lets a single replica answer reads from
-/// Redis clients.
-pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
+/// Lists all keyspaces with their effective settings. Register (compare-and-set) keyspaces use strict majority quorums,
+/// whatever is configured. The only exception is `read = one`, which lets a single replica answer reads from Redis
+/// clients.
+pub(super) fn keyspace_settings(topology: &Topology) -> Vec<KeyspaceSettings> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);
-    let keyspace_json = |(keyspace, then): (&Keyspace, u8)| {
+    let settings = |(keyspace, then): (&Keyspace, u8)| {
         let Keyspace { name, policy, replicas, read, write, quorum, ttl, ttl_max } = keyspace;
         let is_register = *policy == ConflictPolicy::Register;
         let write = if is_register { Level::Quorum } else { *write };
         let read = if is_register && *read != Level::One { Level::Quorum } else { *read };
         let quorum = if is_register { QuorumKind::Strict } else { *quorum };
-        json!({
-            "name": name, "policy": policy_word(*policy), "replicas": replicas, "replicas_then": then,
-            "read": level_word(read), "write": level_word(write), "quorum": quorum_word(quorum),
-            "ttl": ttl_word(*ttl), "ttl_max": ttl_word(*ttl_max),
-        })
+        KeyspaceSettings {
+            name: name.clone(),
+            policy: policy_word(*policy).to_owned(),
+            replicas: *replicas,
+            replicas_then: then,
+            read: level_word(read),
+            write: level_word(write),
+            quorum: quorum_word(quorum).to_owned(),
+            ttl: ttl_word(*ttl),
+            ttl_max: ttl_word(*ttl_max),
+            unknown: Map::new(),
+        }
     };
-    keyspaces.map(keyspace_json).collect()
+    keyspaces.map(settings).collect()
 }
 
 /// Builds a keyspace from the settings in the request `order`. Omitted settings come from the existing keyspace

@@ -6,10 +6,10 @@ use rondo_protocol::ring::{Ring, RingShare};
 use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
-use serde_json::{Value, json};
 
 use crate::admin::replicas::Answering;
 use crate::admin::{Refusal, conflict};
+use crate::admin_api::cluster::{FaultTolerance, MemberShares, MovePlan, PlannedMove};
 use crate::quorums::{can_lose, refused_default};
 
 /// Plans a rebalancing towards `aim`, the desired weights, racks and replica counts. Returns `aim` with its `steps`
@@ -19,12 +19,12 @@ pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
 }
 
-/// Describes a rebalancing plan as JSON: the moves between members, their estimated bytes, and each member's share of
-/// the ring afterwards.
-pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) -> Result<Value, Refusal> {
+/// Describes a rebalancing plan: the moves between members, their estimated bytes, and each member's share of the ring
+/// afterwards.
+pub(super) fn move_plan(topology: &Topology, goal: &Goal, status: &NodeStatus) -> Result<MovePlan, Refusal> {
     let moves = topology.moves(goal).map_err(conflict)?;
     let plan = topology.plan(goal);
-    let name = |place: u16| topology.members[usize::from(place)].name.as_str();
+    let name = |place: u16| topology.members[usize::from(place)].name.clone();
     let (now, then) = (shares(topology, &topology.standing())?, shares(topology, goal)?);
 
     // Estimate the bytes to move from this node's own data: assume that every replica of a virtual node has the average
@@ -40,31 +40,37 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     // Estimate the transfer rate by assuming that the receiving node has the same settings as this node.
     let fill_rate: u64 = status.shards.iter().map(|shard| shard.stats.fill_bytes_a_second).sum();
 
-    let members = topology.members.iter().enumerate().map(|(place, member)| {
-        json!({
-            "name": member.name, "kept_vnodes": now[place].held, "kept_vnodes_then": then[place].held,
-            "owned_vnodes": now[place].owned, "owned_vnodes_then": then[place].owned,
-            "kept_vnodes_wanted": plan.shares.get(place).map(|share| share.held_wanted),
-        })
+    let members = topology.members.iter().enumerate().map(|(place, member)| MemberShares {
+        name: member.name.clone(),
+        kept_vnodes: now[place].held,
+        kept_vnodes_then: then[place].held,
+        kept_vnodes_wanted: plan.shares.get(place).map(|share| share.held_wanted),
+        owned_vnodes: now[place].owned,
+        owned_vnodes_then: then[place].owned,
     });
+    let planned_move = |(&(from, to), &vnodes): (&(Option<u16>, u16), &u64)| PlannedMove {
+        from: from.map(name),
+        to: name(to),
+        vnodes,
+        bytes: bytes_of(vnodes),
+    };
     let is_change = *goal != topology.goal();
     let copies = |goal: &Goal| -> Result<u8, Refusal> {
         Ok(goal.replicas.iter().copied().max().unwrap_or(1).min(last_ring(topology, goal)?.0.copies_max()))
     };
-    Ok(json!({
-        "copies": copies(&topology.standing())?,
-        "copies_then": copies(goal)?,
-        "planned_in_epoch": topology.epoch,
-        "epoch": null,
-        "steps": if is_change { goal.steps.len() } else { 0 },
-        "bytes": bytes_of(moves.len() as u64),
-        "seconds": bytes_of(most) / fill_rate.max(1),
-        "moves": flows.iter().map(|((from, to), copies)| json!({
-            "from": from.map(name), "to": name(*to), "vnodes": copies, "bytes": bytes_of(*copies),
-        })).collect::<Vec<_>>(),
-        "members": members.collect::<Vec<_>>(),
-        "uneven_racks": plan.uneven_racks.iter().map(|rack| &rack.rack).collect::<Vec<_>>(),
-    }))
+    Ok(MovePlan {
+        planned_in_epoch: topology.epoch,
+        epoch: None,
+        steps: if is_change { goal.steps.len() } else { 0 },
+        bytes: bytes_of(moves.len() as u64),
+        seconds: bytes_of(most) / fill_rate.max(1),
+        copies: Some(copies(&topology.standing())?),
+        copies_then: Some(copies(goal)?),
+        moves: flows.iter().map(planned_move).collect(),
+        members: members.collect(),
+        uneven_racks: plan.uneven_racks.iter().map(|rack| rack.rack.clone()).collect(),
+        can_lose: None,
+    })
 }
 
 /// Computes the availability of all keys under the proposed topology `then`, given the nodes that are currently
@@ -107,12 +113,13 @@ pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -
     Ok(found)
 }
 
-/// Describes as JSON how many failures the cluster tolerates after an admin command, for the command's response.
-pub(super) fn can_lose_json(found: &Availability) -> Value {
-    json!({
-        "nodes": found.spare_nodes, "any_rack": found.has_spare_rack, "text": can_lose(found),
-        "refused": found.refused.iter().map(refused_default).collect::<Vec<_>>(),
-    })
+pub(super) fn fault_tolerance(found: &Availability) -> FaultTolerance {
+    FaultTolerance {
+        nodes: found.spare_nodes,
+        any_rack: found.has_spare_rack,
+        text: can_lose(found),
+        refused: found.refused.iter().map(refused_default).collect(),
+    }
 }
 
 /// Computes each member's share of the ring once all steps of `goal` are complete. A share counts the virtual nodes

@@ -5,39 +5,17 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
 use rondo_protocol::topology::{Availability, Topology, TopologyChange, Voters};
 use rondo_shards::{NodeStatus, PeerStatus};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{has_other_disk, place_of};
 use crate::admin::{Refusal, conflict};
+use crate::admin_api::cluster::{RecoveryOrder, RecoveryPlan};
 
-/// The command to continue without permanently lost members.
-#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
-pub(crate) struct RecoveryOrder {
-    /// Members that will never come back
-    #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,…")]
-    lost: Vec<String>,
-    /// For keys that have lost a majority of their replicas, serve requests from the remaining replicas
-    #[arg(long)]
-    #[serde(default)]
-    write_off: bool,
-    /// Proceed even if no majority of the members is left; all other members must be listed as lost, and must stay
-    /// switched off
-    #[arg(long)]
-    #[serde(default)]
-    force: bool,
-    /// Apply the change instead of only showing the plan
-    #[arg(long = "yes")]
-    #[serde(default)]
-    pub(super) commit: bool,
-}
-
-/// Plans a recovery from lost members. Returns the topology change to propose, and its consequences as JSON.
+/// Plans a recovery from lost members. Returns the topology change to propose, and its consequences.
 pub(super) fn plan(
     topology: &Topology,
     order: &RecoveryOrder,
     status: &NodeStatus,
-) -> Result<(TopologyChange, Value), Refusal> {
+) -> Result<(TopologyChange, RecoveryPlan), Refusal> {
     for name in &order.lost {
         place_of(topology, name)?;
         // Refuse to treat a reachable node as lost, unless it has come back with a new, empty data directory.
@@ -87,10 +65,14 @@ pub(super) fn plan(
         Voters::Members => "members",
         Voters::WhoeverIsLeft => "members that are left",
     };
-    let said = json!({
-        "lost": order.lost, "epoch": null, "decided_by": decided_by, "vnodes": view.ring.bits().count(),
-        "vnodes_below_quorum": below_quorum, "vnodes_without_copy": without_copy.count(),
-        "is_written_off": order.write_off,
-    });
-    Ok((change, said))
+    let plan = RecoveryPlan {
+        lost: order.lost.clone(),
+        epoch: None,
+        decided_by: decided_by.to_owned(),
+        vnodes: view.ring.bits().count(),
+        vnodes_below_quorum: below_quorum,
+        vnodes_without_copy: without_copy.count(),
+        is_written_off: order.write_off,
+    };
+    Ok((change, plan))
 }

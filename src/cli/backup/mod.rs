@@ -7,11 +7,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use indicatif::HumanBytes;
-use serde_json::{Value, json};
 
 use super::cluster_key::{ClusterKeyFlag, location_of};
 use super::restore::{self, RestoreArguments};
-use super::{AdminTarget, Exit, Failure, Fields, Outcome};
+use super::{AdminTarget, Exit, Failure, Outcome};
+use crate::admin_api::jobs::{BACKUP, BackupOrder, BackupResult, ClusterBackupResult};
 use inspect::{list, verify};
 use schedule::{PruneArguments, ScheduleArguments};
 
@@ -110,42 +110,37 @@ pub(crate) fn run(command: BackupCommand) -> Outcome {
 
 fn create(arguments: &CreateArguments) -> Outcome {
     let to = location_of(&arguments.to)?.absolute().map_err(|why| Failure::new(Exit::BadInput, why))?;
-    let mut order = json!({
-        "to": to, "keyspace": arguments.keyspace, "parent": arguments.parent, "full": arguments.full,
-    });
-    if arguments.cluster {
-        // Send the `cluster` field only when it is true, because nodes of version 0.1.0 do not know it.
-        order["cluster"] = true.into();
-        return arguments.job.perform("/admin/backup", &order, "whole", print_cluster_backup);
+    let CreateArguments { cluster, full, job, .. } = arguments;
+    let (keyspace, parent) = (arguments.keyspace.clone(), arguments.parent.clone());
+    let order = BackupOrder { to, keyspace, parent, full: *full, full_after_seconds: None, cluster: *cluster };
+    match cluster {
+        true => job.perform(&BACKUP, order, "whole", print_cluster_backup),
+        false => job.perform(&BACKUP, order, "whole", print_backup),
     }
-    arguments.job.perform("/admin/backup", &order, "whole", |out, result| {
-        let (name, bytes) = (result.text("backup"), HumanBytes(result.number("bytes")));
-        let kind = match result.text("parent") {
-            "" => "full".to_owned(),
-            parent if result["resumes"] == true => format!("resumes the interrupted {parent}"),
-            parent => format!("incremental, based on {parent}"),
-        };
-        writeln!(out, "{name}: {} records, {bytes}, {kind}", result["records"])?;
-        if let Some(why) = result["full_because"].as_str() {
-            writeln!(out, "This is a full backup because it could not be based on {why}")?;
-        }
-        result.words("losses").iter().try_for_each(|loss| writeln!(out, "  not in the backup: {loss}"))
-    })
 }
 
-fn print_cluster_backup(out: &mut dyn Write, result: &Value) -> io::Result<()> {
-    let (name, bytes) = (result.text("backup"), HumanBytes(result.number("bytes")));
-    writeln!(out, "{name}: the whole cluster, {} records, {bytes}", result["records"])?;
-    for (member, part) in result["members"].as_object().into_iter().flatten() {
-        let kind = if part["parent"].is_null() { "full" } else { "incremental" };
-        writeln!(out, "  {member}: {} records, {}, {kind}", part["records"], HumanBytes(part.number("bytes")))?;
-        if let Some(why) = part["full_because"].as_str() {
+fn print_backup(out: &mut dyn Write, result: &BackupResult) -> io::Result<()> {
+    let kind = match &result.parent {
+        None => "full".to_owned(),
+        Some(parent) if result.resumes == Some(true) => format!("resumes the interrupted {parent}"),
+        Some(parent) => format!("incremental, based on {parent}"),
+    };
+    writeln!(out, "{}: {} records, {}, {kind}", result.backup, result.records, HumanBytes(result.bytes))?;
+    if let Some(why) = &result.full_because {
+        writeln!(out, "This is a full backup because it could not be based on {why}")?;
+    }
+    result.losses.iter().try_for_each(|loss| writeln!(out, "  not in the backup: {loss}"))
+}
+
+fn print_cluster_backup(out: &mut dyn Write, result: &ClusterBackupResult) -> io::Result<()> {
+    writeln!(out, "{}: the whole cluster, {} records, {}", result.backup, result.records, HumanBytes(result.bytes))?;
+    for (member, part) in &result.members {
+        let kind = if part.parent.is_none() { "full" } else { "incremental" };
+        writeln!(out, "  {member}: {} records, {}, {kind}", part.records, HumanBytes(part.bytes))?;
+        if let Some(why) = &part.full_because {
             writeln!(out, "    it could not be based on {why}")?;
         }
-        part.words("losses").iter().try_for_each(|loss| writeln!(out, "    not in the backup: {loss}"))?;
+        part.losses.iter().try_for_each(|loss| writeln!(out, "    not in the backup: {loss}"))?;
     }
-    for (member, why) in result["missing"].as_object().into_iter().flatten() {
-        writeln!(out, "  {member}: NO BACKUP: {}", why.as_str().unwrap_or_default())?;
-    }
-    Ok(())
+    result.missing.iter().try_for_each(|(member, why)| writeln!(out, "  {member}: NO BACKUP: {why}"))
 }

@@ -5,15 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::admin::backup_schedule::{SCHEDULE_PATH, ScheduleOrder};
+use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport};
 use crate::backups::retention::{self, Retention};
 use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
 use crate::cli::text::ttl_word;
-use crate::cli::{AdminTarget, Exit, Failure, Fields, Outcome, eprint_line, http_client, show};
+use crate::cli::{AdminTarget, Exit, Failure, Outcome, eprint_line, show};
 use crate::jobs::unix_millis;
-use crate::limits::SCHEDULE_WITHIN;
 
 pub(super) const SCHEDULE_HELP: &str = "Examples:
   rondo backup schedule --to s3://acme-backups/rondo --every 1h --keep 14d
@@ -85,32 +84,28 @@ pub(super) fn schedule(arguments: &ScheduleArguments) -> Outcome {
         }),
         _ => arguments.off.then_some(ScheduleOrder::Off),
     };
-    let admin = arguments.target.admin.find()?;
-    let answer = match &order {
-        Some(order) => {
-            let answer = http_client::post_within(&admin, SCHEDULE_PATH, &json!(order), SCHEDULE_WITHIN)?;
-            http_client::outcome_of(&admin, &answer)?
-        }
-        None => http_client::get_json(&admin, SCHEDULE_PATH)?,
+    let (target, is_change) = (&arguments.target, order.is_some());
+    let answer = match order {
+        Some(order) => target.call(&SET_SCHEDULE, order)?,
+        None => target.call(&SCHEDULE, ())?,
     };
-    show(arguments.target.json, &answer, |out| print_schedule(out, &answer))?;
-    let is_well = order.is_some() || answer["failure"].is_null() && answer["backup"]["is_overdue"] != true;
+    answer.show(target.json, print_schedule)?;
+    let is_well = is_change || answer.value.failure.is_none() && !answer.value.backup.is_overdue;
     Ok(if is_well { Exit::Done } else { Exit::Unwell })
 }
 
-fn print_schedule(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
-    let schedule = &answer["schedule"];
-    if schedule.is_null() {
-        writeln!(out, "No backups are scheduled.")?;
-    } else {
-        let time = |field| ttl_word(Some(Duration::from_secs(schedule.number(field))));
-        let (to, minutes) = (schedule.text("to"), schedule.number("at_seconds") / 60);
-        let (every, full, keep) = (time("every_seconds"), time("full_every_seconds"), time("keep_seconds"));
+fn print_schedule(out: &mut dyn Write, report: &ScheduleReport) -> io::Result<()> {
+    if let Some(schedule) = &report.schedule {
+        let [every, full, keep] = [schedule.every_seconds, schedule.full_every_seconds, schedule.keep_seconds]
+            .map(|seconds| ttl_word(Some(Duration::from_secs(seconds))));
+        let (to, minutes) = (&schedule.to, schedule.at_seconds / 60);
         let at = format!("{:02}:{:02} UTC", minutes / 60, minutes % 60);
         writeln!(out, "A backup every {every} from {at}, a full one every {full}, kept for {keep}, in {to}")?;
+    } else {
+        writeln!(out, "No backups are scheduled.")?;
     }
-    answer["backup"]["text"].as_str().map_or(Ok(()), |line| writeln!(out, "{line}"))?;
-    answer["failure"].as_str().map_or(Ok(()), |failure| writeln!(out, "The last attempt FAILED: {failure}"))
+    report.backup.text.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    report.failure.iter().try_for_each(|failure| writeln!(out, "The last attempt FAILED: {failure}"))
 }
 
 pub(super) fn prune(arguments: &PruneArguments) -> Outcome {

@@ -7,13 +7,14 @@ use flume::{Receiver, Sender};
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Get, Keys, KeysWanted, Level, Operation, Options, Outcome as Answer, Refusal};
 use rondo_protocol::key_list::KeyCursor;
-use serde_json::Value;
 
 use super::ExportArguments;
+use crate::admin_api::keys::{KeyQuery, ListedValue, VALUES};
+use crate::cli::admin_client::call;
 use crate::cli::refusal::explain;
 use crate::cli::text::{key_text, unix_millis_of};
 use crate::cli::transfer::{ExpiringValue, Record};
-use crate::cli::{Exit, Failure, Fields, admin_port, http_client};
+use crate::cli::{Exit, Failure, admin_port};
 use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS, TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
 use crate::page::value_digest;
 
@@ -130,10 +131,9 @@ impl Pages {
     /// A sibling may have expired or been replaced since it was read. The admin port then does not list it, and it
     /// keeps the expiry time from that read.
     fn set_expiry_times(&self, key: &[u8], values: &mut [ExpiringValue]) -> Result<(), Failure> {
-        let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         let admin = admin_port::find(None, &self.addresses)?;
-        let answer = http_client::get_json(&admin, &format!("/values?keyspace={}&key={key}", self.keyspace))?;
-        assign_expiry_times(values, answer.list("values"));
+        let query = KeyQuery { keyspace: self.keyspace.clone(), key: key.to_vec() };
+        assign_expiry_times(values, &call(&admin, &VALUES, query)?.value.values);
         Ok(())
     }
 
@@ -152,13 +152,13 @@ impl Pages {
 
 /// Gives each of `values` the expiry time of one entry of `listed` with the same bytes. `values` all have the earliest
 /// expiry time on entry.
-fn assign_expiry_times(values: &mut [ExpiringValue], listed: &[Value]) {
+fn assign_expiry_times(values: &mut [ExpiringValue], listed: &[ListedValue]) {
     let (mut listed, earliest) = (listed.iter().collect::<Vec<_>>(), values.first().and_then(|value| value.expires_at));
     let mut last_equal = None;
     for index in 0..values.len() {
         let digest = value_digest(&values[index].bytes);
-        if let Some(found) = listed.iter().position(|known| known.text("digest") == digest) {
-            values[index].expires_at = listed.remove(found)["expires_at"].as_u64();
+        if let Some(found) = listed.iter().position(|known| known.digest == digest) {
+            values[index].expires_at = listed.remove(found).expires_at;
         }
         if values[..index].contains(&values[index]) {
             last_equal = Some(index);
@@ -172,8 +172,6 @@ fn assign_expiry_times(values: &mut [ExpiringValue], listed: &[Value]) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -182,7 +180,13 @@ mod tests {
             let mut values = vec![ExpiringValue { bytes: "a".into(), expires_at: Some(5) }; 2];
             assign_expiry_times(
                 &mut values,
-                &times.map(|at| json!({ "digest": value_digest(b"a"), "expires_at": at })),
+                &times.map(|expires_at| ListedValue {
+                    value: None,
+                    value_base64: None,
+                    bytes: 1,
+                    digest: value_digest(b"a"),
+                    expires_at,
+                }),
             );
             [values[0].expires_at, values[1].expires_at]
         };

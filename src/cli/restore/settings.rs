@@ -11,15 +11,15 @@ use rondo_protocol::access::{ALL_KEYSPACES, Access};
 use rondo_protocol::topology::ClusterSettings;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
-use serde_json::{Value, json};
 
-use crate::admin::cluster::CLUSTER_PATH;
-use crate::admin::restore::{RESTORE_PATH, RESTORE_USER};
-use crate::cli::http_client::{self, AdminAddress};
+use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
+use crate::admin_api::cluster::CLUSTER;
+use crate::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalOrder, RightsOrder, USERS};
+use crate::cli::admin_client::{self, call};
+use crate::cli::http_client::AdminAddress;
 use crate::cli::text::ttl_word;
-use crate::cli::{Exit, Failure, Fields, Target, eprint_line};
+use crate::cli::{Exit, Failure, Target, eprint_line};
 use crate::config::keyspaces::{parse_policy, with_defaults};
-use crate::http_server::USERS_PATH;
 
 /// The maximum number of users restored per admin request. A base64-encoded request is limited to 16 KiB, and each user
 /// takes up to 5 KiB.
@@ -83,11 +83,11 @@ impl Settings {
 
 impl Destination {
     pub(super) fn examine(admin: AdminAddress, settings: &Settings) -> Result<Destination, Failure> {
-        let cluster = http_client::get_json(&admin, CLUSTER_PATH)?;
-        let is_same = u128::from_str_radix(cluster.text("cluster_id"), 16) == Ok(settings.cluster_id);
-        let users = http_client::get_json(&admin, USERS_PATH)?;
-        let is_known = |user: &Value| settings.saved.access.user(user.text("name")).is_some();
-        Ok(Destination { admin, is_new: !is_same || !users.list("users").iter().any(is_known) })
+        let cluster = call(&admin, &CLUSTER, ())?.value;
+        let is_same = u128::from_str_radix(&cluster.cluster_id, 16) == Ok(settings.cluster_id);
+        let users = call(&admin, &USERS, ())?.value.users;
+        let is_known = |user: &ListedUser| settings.saved.access.user(&user.name).is_some();
+        Ok(Destination { admin, is_new: !is_same || !users.iter().any(is_known) })
     }
 
     /// Creates the missing keyspaces. When restoring into a new cluster, also applies the backed-up settings to
@@ -104,8 +104,7 @@ impl Destination {
     /// Connects to the cluster with the login from the environment. If that fails and the cluster requires a login,
     /// creates a temporary user for the restore and connects as that user.
     pub(super) fn connect(&self, target: &Target) -> Result<Client, Failure> {
-        let is_closed =
-            || http_client::get_json(&self.admin, USERS_PATH).is_ok_and(|users| users["anonymous"] == false);
+        let is_closed = || call(&self.admin, &USERS, ()).is_ok_and(|users| !users.value.anonymous);
         match target.connect() {
             Err(_) if is_closed() => target.connect_as(self.temporary_login()?),
             connected => connected,
@@ -114,13 +113,13 @@ impl Destination {
 
     fn temporary_login(&self) -> Result<Login, Failure> {
         // Remove the temporary user first, in case an interrupted restore left it behind.
-        http_client::post(&self.admin, USERS_PATH, &json!({ "do": "remove", "name": RESTORE_USER }))?;
-        let order = json!({ "do": "create", "name": RESTORE_USER, "write": [ALL_KEYSPACES] });
-        let created = http_client::order(&self.admin, USERS_PATH, &order)?;
+        admin_client::send(&self.admin, &REMOVE_USER, RemovalOrder { name: RESTORE_USER.to_owned(), yes: false })?;
+        let (name, write) = (RESTORE_USER.to_owned(), vec![ALL_KEYSPACES.to_owned()]);
+        let created = call(&self.admin, &CREATE_USER, RightsOrder { name, write, ..RightsOrder::default() })?.value;
         // Also trust the CA file in `RONDO_CACERT`, for nodes whose certificates were not issued by the cluster's CA.
         let own = std::env::var_os("RONDO_CACERT").and_then(|path| std::fs::read_to_string(path).ok());
-        let pem = http_client::get(&self.admin, "/admin/ca")?.body + &own.unwrap_or_default();
-        Login::new(RESTORE_USER, created.text("password"))
+        let pem = admin_client::send(&self.admin, &CA, ())?.http.body + &own.unwrap_or_default();
+        Login::new(RESTORE_USER, created.password.as_str())
             .trust_pem(pem)
             .map_err(|error| Failure::new(Exit::Failed, error))
     }
@@ -138,13 +137,12 @@ impl Destination {
         // Restore the CA before the users where possible, that is, over a Unix socket. If the restore is interrupted
         // and run again, it skips the CA as soon as any backed-up user exists.
         let is_socket = matches!(self.admin, AdminAddress::Socket(_));
-        let mut has_old_ca = is_socket && send(authorities.clone(), false)?["has_other_authorities"] == true;
+        let mut has_old_ca = is_socket && send(authorities.clone(), false)?.has_other_authorities;
         let mut added = 0;
         for users in users.chunks(USERS_AT_ONCE) {
-            added += send(Access { users: users.to_vec(), ..Access::default() }, false)?.list("users").len();
+            added += send(Access { users: users.to_vec(), ..Access::default() }, false)?.users.len();
         }
-        has_old_ca |=
-            send(Access { allows_anonymous: *allows_anonymous, ..authorities }, true)?["has_other_authorities"] == true;
+        has_old_ca |= send(Access { allows_anonymous: *allows_anonymous, ..authorities }, true)?.has_other_authorities;
         if !settings.is_complete {
             eprint_line(
                 "rondo: no users or CA were restored: backups made by version 0.1.0 do not include them; create users \
@@ -172,15 +170,20 @@ pub(super) fn restore_keyspace(admin: &AdminAddress, keyspace: Keyspace, replace
     let answer =
         send(admin, &ClusterSettings { keyspaces: vec![keyspace], ..ClusterSettings::default() }, replaces, false)?;
     answer
-        .words("keyspaces")
+        .keyspaces
         .iter()
         .for_each(|name| eprint_line(format!("rondo: the settings of keyspace {name} were restored")));
     Ok(())
 }
 
-fn send(admin: &AdminAddress, part: &ClusterSettings, replaces: bool, is_last: bool) -> Result<Value, Failure> {
-    let order = json!({ "settings": STANDARD.encode(part.encode()), "replaces": replaces, "is_last": is_last });
-    http_client::order(admin, RESTORE_PATH, &order)
+fn send(
+    admin: &AdminAddress,
+    part: &ClusterSettings,
+    replaces: bool,
+    is_last: bool,
+) -> Result<RestoredSettings, Failure> {
+    let order = RestoreOrder { settings: STANDARD.encode(part.encode()), replaces, is_last };
+    Ok(call(admin, &RESTORE, order)?.value)
 }
 
 fn holds(manifest: &BackupManifest, keyspace: &str) -> bool {

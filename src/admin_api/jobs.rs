@@ -1,0 +1,219 @@
+//! `/admin/jobs`, and the routes that start a job: backup, scrub and repair.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::{HttpRequest, Route, json_of, nullable};
+use crate::backups::Location;
+use crate::jobs::coverage::Coverage;
+
+pub(crate) const JOBS: Route<(), JobList> = Route::get("/admin/jobs");
+pub(crate) const CANCEL_JOB: Route<u64, AcceptedJob> =
+    Route::new("/admin/jobs/{id}/cancel", |path, id| HttpRequest::post(&path.replace("{id}", &id.to_string()), &()));
+/// The job ends with a [`BackupResult`], or with a [`ClusterBackupResult`] if the request sets `cluster`.
+pub(crate) const BACKUP: Route<BackupOrder, AcceptedJob> = Route::new("/admin/backup", BackupOrder::encode);
+/// The job ends with a [`ScrubResult`].
+pub(crate) const SCRUB: Route<ScrubOrder, AcceptedJob> = Route::post("/admin/scrub");
+/// The job ends with a [`RepairResult`].
+pub(crate) const REPAIR: Route<RepairOrder, AcceptedJob> = Route::post("/admin/repair");
+
+/// The parameters of a backup request.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BackupOrder {
+    /// The backup destination: an absolute path on the node's machine, or an S3 bucket.
+    pub(crate) to: Location,
+    /// Back up only this keyspace.
+    pub(crate) keyspace: Option<String>,
+    /// The ID of the backup to use as the base of this incremental backup. The default is the newest backup, if it is
+    /// suitable.
+    pub(crate) parent: Option<String>,
+    /// Force a full backup.
+    #[serde(default)]
+    pub(crate) full: bool,
+    /// Make a full backup if the last full one is at least this many seconds old. Nodes that run rondo 0.1.0 reject
+    /// requests with this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) full_after_seconds: Option<u64>,
+    /// Back up all members of the cluster. If `to` is a directory, each member writes to that path on its own machine.
+    #[serde(default)]
+    pub(crate) cluster: bool,
+}
+
+/// The parameters of a scrub request.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ScrubOrder {
+    /// The percentage of time that each shard's scrub thread may work, 1 to 100. The default is the same as for
+    /// scheduled scrubs.
+    pub(crate) share_percent: Option<u8>,
+}
+
+/// The parameters of a repair request.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RepairOrder {
+    /// Repair only this keyspace, and those with the same number of replicas.
+    pub(crate) keyspace: Option<String>,
+    /// Compare only with this node.
+    pub(crate) node: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct AcceptedJob {
+    pub(crate) job: u64,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct JobList {
+    pub(crate) jobs: Vec<JobReport>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct JobReport {
+    pub(crate) id: u64,
+    pub(crate) kind: String,
+    pub(crate) state: JobState,
+    pub(crate) began_unix: u64,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) ended_unix: Option<u64>,
+    pub(crate) progress: ProgressReport,
+    pub(crate) message: String,
+    /// A [`JobResult`], whose type depends on `kind`. It stays JSON until a reader knows the kind, so that a job of an
+    /// unknown kind does not make the whole list unreadable.
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) result: Option<Value>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum JobState {
+    Running,
+    /// Finished without finding damage.
+    Done,
+    /// Finished, but found damage.
+    Damaged,
+    Failed,
+    Cancelled,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+pub(crate) struct ProgressReport {
+    pub(crate) share: f64,
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Serialize, Clone, Debug)]
+#[serde(untagged)]
+pub(crate) enum JobResult {
+    Backup(BackupResult),
+    ClusterBackup(ClusterBackupResult),
+    Prune(PruneResult),
+    Scrub(ScrubResult),
+    Repair(RepairResult),
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct BackupResult {
+    pub(crate) backup: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) parent: Option<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) full_because: Option<String>,
+    /// Since 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) resumes: Option<bool>,
+    pub(crate) path: String,
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    pub(crate) losses: Vec<String>,
+    /// Since the second release.
+    pub(crate) common: Option<String>,
+    /// Since the second release.
+    pub(crate) epoch: Option<u64>,
+    /// Since 0.2.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) good: Option<bool>,
+    /// The fields of a later version, which the coordinator of a cluster backup passes on.
+    #[serde(flatten)]
+    pub(crate) unknown: Map<String, Value>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct ClusterBackupResult {
+    pub(crate) backup: String,
+    pub(crate) epoch: u64,
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    pub(crate) members: BTreeMap<String, BackupResult>,
+    pub(crate) missing: BTreeMap<String, String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) whole: Option<bool>,
+    /// Since 0.2.0.
+    pub(crate) good: Option<bool>,
+    pub(crate) coverage: Coverage,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct PruneResult {
+    pub(crate) removed: usize,
+    pub(crate) bytes: u64,
+    pub(crate) kept: usize,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct ScrubResult {
+    pub(crate) objects: u64,
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+    pub(crate) damaged: u64,
+    pub(crate) damage: Vec<DamagedPlace>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct DamagedPlace {
+    pub(crate) place: String,
+    pub(crate) what: String,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct RepairResult {
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) comparisons: Option<u64>,
+    pub(crate) out_of_reach: u64,
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
+    pub(crate) seconds: f64,
+}
+
+impl JobState {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            JobState::Running => "running",
+            JobState::Done => "done",
+            JobState::Damaged => "damaged",
+            JobState::Failed => "failed",
+            JobState::Cancelled => "cancelled",
+        }
+    }
+}
+
+impl BackupOrder {
+    /// The request for a scheduled backup of the whole cluster.
+    pub(crate) fn scheduled(to: Location, full_after_seconds: u64) -> BackupOrder {
+        let full_after_seconds = Some(full_after_seconds);
+        BackupOrder { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
+    }
+
+    fn encode(path: &'static str, order: BackupOrder) -> HttpRequest {
+        let mut body = json_of(&order);
+        // The first release rejects the field `cluster`, even if it is false.
+        if let Some(fields) = body.as_object_mut().filter(|_| !order.cluster) {
+            fields.remove("cluster");
+        }
+        HttpRequest::post(path, &body)
+    }
+}

@@ -1,0 +1,94 @@
+//! The commands of `/admin/cluster` that change keyspaces, and the settings and sizes of keyspaces.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::cluster::{CLUSTER, ClusterOrder, FaultTolerance, MovePlan};
+use super::{HttpRequest, Route, nullable};
+
+pub(crate) const CREATE_KEYSPACE: Route<KeyspaceOrder, CreatedKeyspace> =
+    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::CreateKeyspace(order)));
+pub(crate) const ALTER_KEYSPACE: Route<KeyspaceOrder, MovePlan> =
+    Route::new(CLUSTER.path, |path, order| HttpRequest::post(path, &ClusterOrder::AlterKeyspace(order)));
+pub(crate) const DROP_KEYSPACE: Route<String, DroppedKeyspace> =
+    Route::new(CLUSTER.path, |path, name| HttpRequest::post(path, &ClusterOrder::DropKeyspace { name }));
+
+/// The settings of a keyspace, written as in the configuration file.
+#[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
+pub(crate) struct KeyspaceOrder {
+    /// The name of the keyspace: 1 to 64 characters from a-z 0-9 _ -
+    pub(crate) name: String,
+    /// How concurrent writes are resolved: lww (the last write wins), siblings (all are kept until a client merges
+    /// them) or register (a majority agrees on their order: for counters, locks and compare-and-set) [default: lww]
+    #[arg(long, value_name = "POLICY")]
+    pub(crate) policy: Option<String>,
+    /// Replicas of each key, 1 to 16; limited by the number of nodes [default: 3]
+    #[arg(long, value_name = "N")]
+    pub(crate) replicas: Option<u8>,
+    /// Replicas that a read waits for by default: one, quorum, all or a number [default: quorum]
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) read: Option<String>,
+    /// Durable copies that a write waits for by default: one, quorum, all or a number [default: quorum]
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) write: Option<String>,
+    /// Default kind of quorum: sloppy (other nodes may substitute for unreachable replicas) or strict [default: sloppy]
+    #[arg(long, value_name = "KIND")]
+    pub(crate) quorum: Option<String>,
+    /// Time to live of values written without one: 30s, 12h, 90d or never [default: the maximum]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) ttl: Option<String>,
+    /// Maximum time to live of a value: 30s, 12h, 90d or never [default: never]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) ttl_max: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct CreatedKeyspace {
+    pub(crate) epoch: u64,
+    /// Since the second release.
+    pub(crate) can_lose: Option<FaultTolerance>,
+    /// Since 0.2.0.
+    pub(crate) policy: Option<String>,
+    /// Since 0.2.0. The command names no users if an earlier node answers.
+    #[serde(default)]
+    pub(crate) users: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct DroppedKeyspace {
+    pub(crate) epoch: u64,
+    /// Since the second release.
+    pub(crate) can_lose: Option<FaultTolerance>,
+    /// Since 0.2.0. The command names no users if an earlier node answers.
+    #[serde(default)]
+    pub(crate) users: Vec<String>,
+}
+
+/// The effective settings of a keyspace.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct KeyspaceSettings {
+    pub(crate) name: String,
+    pub(crate) policy: String,
+    pub(crate) replicas: u8,
+    pub(crate) replicas_then: u8,
+    pub(crate) read: String,
+    pub(crate) write: String,
+    pub(crate) quorum: String,
+    pub(crate) ttl: String,
+    pub(crate) ttl_max: String,
+    /// The settings of a later version, which `rondo keyspace list --json` passes on.
+    #[serde(flatten)]
+    pub(crate) unknown: Map<String, Value>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct KeyspaceSize {
+    pub(crate) name: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) keys: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) bytes: Option<u64>,
+    pub(crate) is_estimate: bool,
+    /// Since 0.3.0.
+    pub(crate) lacks_keys: Option<bool>,
+}
