@@ -137,7 +137,7 @@ fn a_cluster_is_secured_and_its_members_are_changed() {
     cluster.node(1).launch();
     shell.run("until rondo status --addr ADDR,ADDR > /dev/null; do sleep 1; done");
     change_members(&mut cluster, &shell);
-    shell.expect("rondo get 7 --keyspace carts", 0, "apple");
+    shell.wait_for("rondo get 7 --keyspace carts", 0, "apple");
 }
 
 fn change_members(cluster: &mut TestCluster, shell: &Shell) {
