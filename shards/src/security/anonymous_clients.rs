@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use rondo_protocol::wire::hello::REST_CLIENT_NAME;
-use serde::Serialize;
 
 use crate::limits::{ANONYMOUS_CLIENTS_KEPT_FOR, ANONYMOUS_CLIENTS_MAX, ANONYMOUS_NAME_CHARACTERS_MAX};
 
@@ -35,7 +34,7 @@ struct Presence {
 pub(crate) struct Connected(Arc<()>);
 
 /// A client without a login, as `/status` lists it.
-#[derive(Serialize, Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AnonymousClient {
     pub address: IpAddr,
     /// The client's self-reported name: `User-Agent` in HTTP, the client name of `HELLO` in the binary protocol.

@@ -1,4 +1,4 @@
-//! The status of a node as plain data. Types with `Serialize` appear in `/status` unchanged.
+//! The status of a node as plain data.
 
 pub(crate) mod catch_up;
 pub(crate) mod counters;
@@ -15,11 +15,10 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::VNode;
 use rondo_protocol::stats::Stats;
 use rondo_protocol::topology::BackupAge;
-use rondo_protocol::trouble::{Trouble, Troubles};
+use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SyncState;
 use rondo_storage::DiskCondition;
-use serde::{Serialize, Serializer};
 
 use crate::security::anonymous_clients::AnonymousClient;
 use watch::ShardReport;
@@ -70,8 +69,7 @@ pub struct NodeStatus {
     pub peers: Vec<PeerStatus>,
 }
 
-#[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
     Serving,
     /// New requests are refused; those in progress are finished.
@@ -110,7 +108,7 @@ pub struct ShardStatus {
 }
 
 /// Storage statistics of one shard.
-#[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStatus {
     /// The size of the data in the memtables, which is not yet written to the sorted store, in bytes.
     pub memtable_bytes: u64,
@@ -146,9 +144,8 @@ pub struct StoreStatus {
 }
 
 /// The link of one shard to one shard of a peer.
-#[derive(Serialize, Clone, Debug)]
+#[derive(Clone, Debug)]
 pub struct LinkStatus {
-    #[serde(serialize_with = "as_text")]
     pub node: NodeId,
     pub shard: u16,
     /// True if the connection to the peer's shard is open. A connection that is closed only because it is not needed
@@ -163,20 +160,16 @@ pub struct LinkStatus {
 }
 
 /// Another member, as this node sees it.
-#[derive(Serialize, Clone, Debug)]
+#[derive(Clone, Debug)]
 pub struct PeerStatus {
-    #[serde(rename = "id", serialize_with = "as_text")]
     pub node: NodeId,
     pub name: String,
     pub rack: String,
     /// The peer's address for other nodes, HOST:PORT.
-    #[serde(rename = "peer_address")]
     pub peer_addr: String,
     /// The peer's address for clients, once known.
-    #[serde(rename = "client_address")]
     pub client_addr: Option<String>,
     /// The address of the peer's admin port, if known.
-    #[serde(rename = "admin_address")]
     pub admin_addr: Option<String>,
     /// The peer's number of shards, once known.
     pub shards: Option<NonZeroU16>,
@@ -193,17 +186,15 @@ pub struct PeerStatus {
     /// The peer's shards that are suspected to have failed, because two members report them as silent.
     pub suspected_shards: Vec<u16>,
     /// The members that the peer reports as unreachable.
-    #[serde(skip)]
     pub cannot_reach: Vec<NodeId>,
     /// The state that the peer gossips about itself, once received.
     pub said: Option<MemberSaid>,
 }
 
 /// The state that a member gossips about itself.
-#[derive(Serialize, Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct MemberSaid {
     pub age_seconds: f64,
-    #[serde(skip)]
     pub disk: u64,
     /// The epoch of the member's topology.
     pub epoch: u64,
@@ -220,20 +211,8 @@ pub struct MemberSaid {
     /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,
     /// The member's troubles (reported health problems), or `None` if its software version does not report them.
-    #[serde(serialize_with = "as_words")]
     pub troubles: Option<Troubles>,
     /// The number of clients that have connected to the member without a login in the last hour; `None` if its version
     /// does not report that.
     pub anonymous_clients: Option<u32>,
-}
-
-fn as_words<S: Serializer>(troubles: &Option<Troubles>, serializer: S) -> Result<S::Ok, S::Error> {
-    match troubles {
-        Some(troubles) => serializer.collect_seq(troubles.iter().map(Trouble::word)),
-        None => serializer.serialize_none(),
-    }
-}
-
-fn as_text<S: Serializer>(node: &NodeId, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(node)
 }
