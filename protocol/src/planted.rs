@@ -191,6 +191,8 @@ pub enum Planted {
     SilenceIgnored,
     /// Planted bug: an overloaded shard starts gets that it cannot answer in time.
     NoShedding,
+    /// Planted bug: a steady connection gets no more of a shard than each connection of a flood.
+    EqualShares,
     /// Planted bug: one connection may have a thousand slow gets in progress, ahead of all other connections.
     NoFairShare,
 }

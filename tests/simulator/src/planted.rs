@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 91] = [
+    pub const ALL: [Bug; 92] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -120,6 +120,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::NoReplicaLeftBehind),
         Bug::Protocol(ProtocolBug::LeftBehindWithoutNotice),
         Bug::Protocol(ProtocolBug::NoShedding),
+        Bug::Protocol(ProtocolBug::EqualShares),
         Bug::Protocol(ProtocolBug::NoFairShare),
         Bug::Storage(StorageBug::TornTailAccepted),
         Bug::Storage(StorageBug::SkipSync),
@@ -441,6 +442,7 @@ impl Bug {
             ProtocolBug::NoReplicaLeftBehind | ProtocolBug::LeftBehindWithoutNotice => Some(Event::SickReplica),
             ProtocolBug::NoShedding => Some(Event::Overload),
             ProtocolBug::NoFairShare => Some(Event::Flood),
+            ProtocolBug::EqualShares => Some(Event::WideFlood),
             _ => None,
         }
     }

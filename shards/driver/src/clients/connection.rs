@@ -20,6 +20,7 @@ use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::DataRequest;
 
 use super::codec::{Codec, Wish};
+use super::fair_share::ShareUse;
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
 use crate::outgoing::Outgoing;
 
@@ -53,6 +54,7 @@ pub(super) struct Connection {
     pub(super) in_flight: usize,
     /// The number of gets in progress.
     pub(super) gets: usize,
+    pub(super) share_use: ShareUse,
     /// The bytes held by the connection's requests in progress, and by the answers already collected for its unfinished
     /// batches.
     pub(super) request_bytes: usize,
@@ -117,6 +119,7 @@ impl Connection {
             rest: None,
             in_flight: 0,
             gets: 0,
+            share_use: ShareUse::default(),
             request_bytes: 0,
             answer_bytes: ANSWER_BYTES_FIRST,
             buffered: 0,
@@ -136,7 +139,7 @@ impl Connection {
         let request_bytes = if self.rest.is_some() { 0 } else { self.request_bytes };
         self.in_flight < CONNECTION_IN_FLIGHT_MAX
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
-            && self.gets < admission.gets_max
+            && self.gets < self.share_use.gets_max(admission.gets_max)
             && (!admission.is_under_pressure || self.outgoing.is_empty())
     }
 

@@ -38,8 +38,19 @@ pub const TURN_REQUESTS_MAX: usize = 256;
 /// Gets are slow for the fair share of connections if they take this long on average, from their start to their answer.
 /// The wait before the start and the tail then still fit into the objective of 10 ms.
 pub const GETS_SLOW_AFTER: Duration = Duration::from_millis(2);
-/// The number of gets in progress that a connection may always have. Batches of this size are already efficient.
+/// The least share of a connection, unless the shard is crowded. Batches of this size are already efficient.
 pub const GETS_SHARE_MIN: usize = 16;
+/// A shard with this many gets in progress is crowded. They keep a device busy, so more of them only wait.
+pub const GETS_CROWDED: u32 = 64;
+/// The least share on a crowded shard that has a steady connection.
+pub const GETS_SHARE_CROWDED: usize = 4;
+/// The least share of a steady connection. It equals the crowd, so that the connection can get half of the shard.
+pub const GETS_SHARE_STEADY: usize = GETS_CROWDED as usize;
+/// A connection is steady once it has started this many gets in a row without a deep pipeline. A pipeline that is
+/// refilled in batches starts fewer.
+pub const STEADY_AFTER_GETS: u32 = 2 * GETS_SHARE_STEADY as u32;
+/// How long a connection stays steady after that. It outlasts the backlog of a stall, or of a flood's beginning.
+pub const STEADY_FOR: Duration = Duration::from_secs(5);
 /// The time between two changes of a connection's share. It falls from its maximum to its minimum in 30 ms, and takes
 /// 0.4 s to grow back.
 pub const SHARE_INTERVAL: Duration = Duration::from_millis(5);

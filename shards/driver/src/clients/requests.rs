@@ -156,8 +156,11 @@ impl Connections {
     fn count_request(&mut self, client: Ticket, call: Ticket, item: u16) -> Origin {
         if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
             connection.in_flight += 1;
-            connection.gets += usize::from(call.asked == RequestKind::Get);
             self.fair_share.on_request(client, call.arrived);
+            if call.asked == RequestKind::Get {
+                connection.gets += 1;
+                self.fair_share.on_get_started(&mut connection.share_use, connection.gets, call.arrived);
+            }
         }
         Destination { home: self.shard, call, item }.to_origin()
     }

@@ -38,6 +38,8 @@ pub enum Event {
     CutOff,
     /// A second program has 3,000 gets in progress, on three nodes.
     Flood,
+    /// The same over 48 connections, beside a program that takes a fifth of the highest rate.
+    WideFlood,
     /// A program puts as fast as it can, on three nodes of which one has a slower core.
     BulkLoad,
     /// A program puts faster than the disk of one of three nodes can sync.
@@ -50,7 +52,7 @@ impl Event {
     /// The number of nodes, and how many of them join later. Saturating 15 nodes would take minutes to simulate.
     pub(super) fn nodes(self) -> (usize, usize) {
         match self {
-            Event::Flood | Event::BulkLoad | Event::SickReplica | Event::Overload => (3, 0),
+            Event::Flood | Event::WideFlood | Event::BulkLoad | Event::SickReplica | Event::Overload => (3, 0),
             Event::Join => (16, 1),
             _ => (15, 0),
         }
@@ -75,7 +77,7 @@ impl Run {
         let (now, lasts) = (world.now(), time * 2 / 3);
         let mut faults = Vec::new();
         match event {
-            Event::Steady | Event::Flood | Event::Overload => {}
+            Event::Steady | Event::Flood | Event::WideFlood | Event::Overload => {}
             Event::Stalls => {
                 for node in world.cluster.seats() {
                     let stall = || Fault::Stall { node, shard: 0, time: MILLI * 15 };

@@ -67,6 +67,7 @@ pub fn run(event: Event, scale: Scale, seed: u64) -> (Figures, Report) {
     let verdict = run.prepare().and_then(|()| match event {
         Event::BulkLoad | Event::SickReplica => run.load_keys(event),
         Event::Overload => run.overload(),
+        Event::WideFlood => run.flood_widely(),
         Event::Flood => run.serve_mix(event, Scale { rate: 2000, time: Duration::from_secs(1) }),
         _ => run.serve_mix(event, scale),
     });
@@ -104,6 +105,21 @@ impl Run {
         let has_progressed = SPARE_RATE_MIN * scale.time.as_secs() <= read as u64;
         self.require(has_progressed || event != Event::Backup, "a backup is slower than the lowest spare rate")?;
         self.require(get_max < GET_MAX, "a get has waited for 200 ms")
+    }
+
+    /// Runs nine gets to one put, and then sixteen programs that flood. A crowded shard's queue alone takes 6 ms, so
+    /// the goal is twice the objective.
+    fn flood_widely(&mut self) -> Result<(), Violation> {
+        let (load, time) = (Load::new(Pace::Rate(6000), Permille(100)), MILLI * 500);
+        let program = self.start(load, WARM_UP * 3 + time);
+        self.world.run(WARM_UP, |_| false)?;
+        for _ in 0..16 {
+            self.start(Load { pace: Pace::Depth(192), puts: Permille(0), ..load }, WARM_UP * 2 + time);
+        }
+        self.world.run(WARM_UP * 3, |_| false)?;
+        self.measure(program, Event::WideFlood, time)?;
+        self.require(self.figures.failed == 0, "requests have failed")?;
+        self.require(self.figures.get_p99.max(self.figures.put_p99) < P99_MAX * 2, "a P99 is 20 ms or more")
     }
 
     /// Writes new keys beside a replica that is slower than the others.
