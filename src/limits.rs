@@ -172,6 +172,8 @@ pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) const REST_WATCH_FORM_BYTES_MAX: usize = 800 * 1024;
 /// How long `rondo watch` waits after a stop signal until the reader of its output has taken the current line.
 pub(crate) const WATCH_LINE_TAKEN_WITHIN: Duration = Duration::from_secs(10);
+/// The lease of the lock with which a restore or an import raises the counter of fencing tokens.
+pub(crate) const FENCE_RAISE_LEASE: Duration = Duration::from_secs(10);
 /// The longest wait of a long poll.
 pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Maximum size of a gRPC request that starts a watch, in bytes. It fits the largest allowed list of keys, including

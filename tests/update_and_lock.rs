@@ -8,6 +8,7 @@ use rondo_client::blocking::Client;
 use rondo_client::lock::FENCE_KEY;
 use rondo_client::{Bytes, Changed, KeysWanted, Options};
 
+use crate::support::backup::{create, name_of, restore};
 use crate::support::shell::Shell;
 use crate::support::{REGISTERS, TestCluster, eventually};
 
@@ -127,7 +128,7 @@ fn fencing_numbers_rise_whatever_happens_to_their_counter() {
     shell.run("rondo export registers --to saved");
     fences.push(draw());
     shell.run("rondo import saved --keyspace registers");
-    assert_eq!(counter(), fences[1], "a client of version 0.2.0 adds 1 to the counter");
+    assert!(fences[1] <= counter(), "a client of version 0.2.0 adds 1 to the counter");
     for change in ["put rondo:fence 1", "delete rondo:fence"] {
         shell.run(&format!("rondo {change} --keyspace registers"));
         fences.push(draw());
@@ -135,6 +136,26 @@ fn fencing_numbers_rise_whatever_happens_to_their_counter() {
     assert!(fences.is_sorted_by(|one, next| one < next) && fences[3] < 1 << 53, "{fences:?}");
     client.put(FENCE_KEY, (2 * fences[3]).to_string(), &registers).expect("stored");
     assert_eq!(draw(), 2 * fences[3] + 1, "a counter that is ahead of the clock counts on");
+}
+
+/// A client of version 0.2.0 only adds 1 to the counter, so the counter itself must be above all earlier numbers.
+#[test]
+fn a_restore_or_an_import_leaves_the_counter_above_all_fencing_numbers() {
+    let [old, restored, imported] = [(); 3].map(|()| TestCluster::start_with(1, 1, REGISTERS));
+    let (client, registers, backups) = (old.connect(), within("registers"), old.directory.path().join("backups"));
+    let draw = || client.lock("job", LEASE, &registers).expect("it is acquired").fence();
+    draw();
+    let (backup, file) = ([name_of(&create(&old, 0, &backups, &[]))], old.directory.path().join("saved"));
+    let file = file.to_str().expect("text");
+    assert!(old.rondo(&["export", "registers", "--to", file]).status.success());
+    let latest = draw();
+    assert_eq!(restore(&old, &backups, &backup, &["--existing", "overwrite"]).0, 0);
+    assert_eq!(restore(&restored, &backups, &backup, &[]).0, 0);
+    assert!(imported.rondo(&["import", file, "--keyspace", "registers"]).status.success());
+    for cluster in [&old, &restored, &imported] {
+        let counter = cluster.connect().get(FENCE_KEY, &registers).expect("an answer").values.remove(0);
+        assert!(latest <= String::from_utf8_lossy(&counter).parse().expect("a number"), "{latest} {counter:?}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ pub(crate) mod data;
 pub(crate) mod engine;
 pub(crate) mod exit;
 mod export;
+mod fence_counter;
 pub(crate) mod files;
 mod health;
 pub(crate) mod hot_keys;

@@ -16,3 +16,20 @@ fn old_and_new_clients_exclude_each_other_and_their_fencing_numbers_rise() {
     let fences: Vec<u64> = shell.run("cat fences").lines().map(|line| line.parse().expect("a number")).collect();
     assert!(fences.len() == 13 && fences.is_sorted_by(|one, next| one < next), "{fences:?}");
 }
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn fencing_numbers_of_old_clients_rise_through_an_import_into_a_new_cluster() {
+    let Some(folder) = released("a295e246") else { return };
+    let (old, new) = (TestCluster::start_with(1, 1, REGISTERS), TestCluster::start_with(1, 1, REGISTERS));
+    let mut shell = Shell::beside(&old);
+    shell.define("OLD", unpack_program(&folder, old.directory.path()).display());
+    shell.define("NEW", &new.addresses()[0]);
+    shell.define("TURN", "job -- sh -c 'echo $RONDO_FENCE >> fences'");
+    shell.run("OLD lock TURN; rondo export registers --to saved; OLD lock TURN; OLD lock TURN");
+    shell.run(
+        "rondo import saved --keyspace registers --addr NEW; OLD lock --addr NEW TURN; rondo lock --addr NEW TURN",
+    );
+    let fences: Vec<u64> = shell.run("cat fences").lines().map(|line| line.parse().expect("a number")).collect();
+    assert!(fences.len() == 5 && fences.is_sorted_by(|one, next| one < next), "{fences:?}");
+}

@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rondo_client::blocking::Client;
-use rondo_client::lock::FENCE_KEY;
 use rondo_client::{BadInput, Context, Error, Level, Operation, Options, Outcome as Answer, Refusal};
 use rondo_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 use super::ImportArguments;
 use super::chunks::{Origin, Reject};
-use crate::cli::Failure;
 use crate::cli::refusal::explain;
 use crate::cli::text::ttl_word;
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
+use crate::cli::{Failure, fence_counter};
 use crate::limits::{TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
 
 pub(super) struct Store {
@@ -81,7 +80,8 @@ impl Store {
         }
         let last: HashMap<&Bytes, &(Origin, Record)> = records.iter().map(|item| (&item.1.key, item)).collect();
         let (mut left, mut refused): (Vec<_>, Vec<_>) = (last.into_values().collect(), Vec::new());
-        if let Some(index) = left.iter().position(|(_, record)| self.is_fence_counter(record)) {
+        if let Some(index) = left.iter().position(|(_, record)| fence_counter::is_counter(&self.keyspace, &record.key))
+        {
             let (origin, record) = left.swap_remove(index);
             refused.extend(self.raise_fence_counter(record)?.map(|reject| (origin.clone(), reject)));
         }
@@ -105,19 +105,12 @@ impl Store {
         Ok(refused)
     }
 
-    fn is_fence_counter(&self, record: &Record) -> bool {
-        self.keyspace.policy == ConflictPolicy::Register && record.key == FENCE_KEY
-    }
-
-    /// Stores the counter of the fencing tokens of locks, unless the keyspace has a higher one.
     fn raise_fence_counter(&self, record: &Record) -> Result<Option<Reject>, Failure> {
-        let number_of = |digits: &Bytes| str::from_utf8(digits).ok()?.parse::<i64>().ok();
-        let Some(imported) = record.values.first().and_then(|value| number_of(&value.bytes)) else {
+        let Some(imported) = record.values.first().and_then(|value| fence_counter::number_of(&value.bytes)) else {
             return Ok(Some(Reject::of_record("this key is the counter of locks, and must be a number", record)));
         };
-        let higher = |values: &[Bytes]| Some(values.iter().filter_map(number_of).fold(imported, i64::max).to_string());
-        let options = self.reads.clone().ttl(self.keyspace.ttl_max.unwrap_or(Duration::MAX));
-        self.client.update(FENCE_KEY, &options, higher).map(|_| None).map_err(|error| self.failure(&error))
+        let raised = fence_counter::raise(&self.client, &self.keyspace, &self.reads, imported);
+        raised.map(|()| None).map_err(|error| self.failure(&error))
     }
 
     /// Makes one attempt to write `records`, and returns each record's error, if any.

@@ -26,7 +26,7 @@ use super::merged::{Merged, Restored, Selection, now};
 use super::slice::Slice;
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
-use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
+use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, fence_counter};
 use crate::jobs::coverage::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
 
@@ -170,7 +170,18 @@ impl Worker {
     /// Makes one attempt to restore the remaining keys of a group: reads them from the cluster, and puts the missing
     /// values.
     fn round(&self, work: &mut Work, keyspace: &Keyspace, options: &Options) -> Result<(), Failure> {
-        let keys = core::mem::take(&mut work.left);
+        let mut keys = core::mem::take(&mut work.left);
+        let count_of = |restored: &Restored| {
+            let is_counter = fence_counter::is_counter(keyspace, restored.key.key());
+            restored.values.last().filter(|_| is_counter).and_then(|(digits, _)| fence_counter::number_of(digits))
+        };
+        if let Some((index, count)) = keys.iter().enumerate().find_map(|(index, key)| Some((index, count_of(key)?))) {
+            let counter = keys.swap_remove(index);
+            match fence_counter::raise(&self.client, keyspace, options, count) {
+                Ok(()) => work.tally.restored += 1,
+                Err(error) => work.fail(counter, &error)?,
+            }
+        }
         let gets = keys.iter().map(|restored| Operation::get(Bytes::copy_from_slice(restored.key.key()))).collect();
         let looks = self.client.batch(gets, options);
         let mut puts = VecDeque::new();
