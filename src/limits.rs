@@ -79,7 +79,7 @@ pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Maximum number of internal clients that the REST port caches. It keeps one client per user, connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
 /// Connection limits of the REST port. `room` is the maximum number of connections, including idle ones. A connection
-/// carries one request at a time with HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. `rate` is the maximum
+/// carries one request at a time with HTTP/1.1, and up to [`API_STREAMS_MAX`] with HTTP/2. `rate` is the maximum
 /// number of new connections per second, and has the same value as on the node's other ports.
 pub(crate) const REST_PENDING: PendingLimits = PendingLimits { room: 1024, stay: REST_IDLE_MAX, rate: 2000 };
 /// Maximum size of a REST request's line and headers, in bytes. It fits the longest key fully percent-encoded, a causal
@@ -115,8 +115,13 @@ pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
 pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
 /// How often the gRPC health service checks the node's status for clients that are watching it.
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of concurrent requests on one HTTP/2 connection.
-pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
+/// Maximum number of concurrent requests on one HTTP/2 connection for REST and gRPC. A client queues further calls, so
+/// it exceeds the number of watches that a node accepts: they must not starve the gets of their channel.
+pub(crate) const API_STREAMS_MAX: u32 = 768;
+const _: () =
+    assert!(API_FOLLOWERS_BYTES_MAX / (API_WATCH_BYTES + API_WATCH_KEY_BYTES) + 100 < API_STREAMS_MAX as usize);
+/// Maximum number of concurrent requests on one HTTP/2 connection to the admin port.
+pub(crate) const ADMIN_STREAMS_MAX: u32 = 128;
 /// Maximum number of HTTP/2 streams per connection that the client resets before the server accepts them. More than
 /// this is treated as an attack. The limit is not reached even if every request read in a single poll was reset.
 pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
@@ -164,10 +169,14 @@ pub(crate) const API_WATCH_BYTES: usize = 24 * 1024;
 pub(crate) const API_WATCH_KEY_BYTES: usize = 1024;
 /// Base memory budgeted for one change feed, in bytes. Each shard in the cluster adds `API_FEED_SHARD_BYTES`.
 pub(crate) const API_FEED_BYTES: usize = 256 * 1024;
-/// Memory that each shard in the cluster adds to a feed's [`API_FEED_BYTES`], in bytes.
-pub(crate) const API_FEED_SHARD_BYTES: usize = 40 * 1024;
-/// An event stream (watch or feed) is closed if its client reads nothing for this long.
+/// Memory that each shard in the cluster adds to a feed's [`API_FEED_BYTES`], in bytes: the feed's state for that
+/// shard, and the tasks of its requests.
+pub(crate) const API_FEED_SHARD_BYTES: usize = 4 * 1024;
+const _: () = assert!(12 * (API_FEED_BYTES + 240 * API_FEED_SHARD_BYTES) < API_FOLLOWERS_BYTES_MAX);
+/// An event stream (watch or feed) that can send nothing for this long is closed if other streams lack memory.
 pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
+/// How often such a stream checks whether other streams lack memory.
+pub(crate) const API_WATCH_NEED_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of the form that starts a REST watch, in bytes. It fits the largest list of keys, fully percent-encoded.
 pub(crate) const REST_WATCH_FORM_BYTES_MAX: usize = 800 * 1024;
 /// How long `rondo watch` waits after a stop signal until the reader of its output has taken the current line.

@@ -1,14 +1,16 @@
 //! Memory, status codes and stops of gRPC and REST on a real node, with a client that needs no other program.
 
 use bytes::Bytes;
+use prost::Message;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::support::grpc::messages::answer::Answer;
 use crate::support::grpc::messages::operation::Op;
 use crate::support::grpc::messages::{
     AddRequest, BatchReply, BatchRequest, GetReply, GetRequest, KeysReply, KeysRequest, Operation, PutRequest,
+    WatchRequest,
 };
 use crate::support::grpc::{Grpc, end_of, framed};
 use crate::support::http::Http;
@@ -142,6 +144,24 @@ async fn a_call_whose_status_could_not_arrive_writes_nothing() {
     web.headers.insert("content-type", "application/grpc-web".parse().expect("a value"));
     assert_eq!(web.call("Put", &request).await.status.code(), Code::Unimplemented);
     assert!(grpc.call("Get", &get("k")).await.reply::<GetReply>().values.is_empty());
+}
+
+#[test]
+async fn a_channel_with_the_most_watches_serves_gets() {
+    let cluster = one_node();
+    let (grpc, mut watches) = (Grpc::connect(cluster.nodes()[0].http).await, Vec::new());
+    let request = WatchRequest { keys: vec!["key".into()], ..WatchRequest::default() }.encode_to_vec();
+    let refusal = loop {
+        let (response, mut stream) = grpc.begin("rondo.v1.KV/Watch").await;
+        stream.send_data(framed(&request).into(), true).expect("the stream is open");
+        let response = response.await.expect("an answer");
+        match Status::from_header_map(response.headers()) {
+            Some(status) => break status,
+            None => watches.push(response),
+        }
+    };
+    assert!(650 <= watches.len() && refusal.message().contains("limit"), "{}: {refusal}", watches.len());
+    assert_eq!(grpc.call("Get", &get("key")).await.status.code(), Code::Ok);
 }
 
 #[test]

@@ -126,7 +126,7 @@ impl Cache {
 
     /// Looks up a key in the cache. `now` is a monotonic time, measured from any fixed starting point.
     pub(crate) fn look(&self, name: Name, options: &Options, now: Duration) -> CacheLookup<'_> {
-        self.is_used.store(true, Ordering::SeqCst);
+        self.begin_use();
         let strength = (options.level, options.quorum);
         let suits = |other: Strength, asked_at: Duration| {
             other == strength && now.saturating_sub(asked_at) <= options.max_staleness
@@ -150,6 +150,20 @@ impl Cache {
         let number = slices.number;
         slices.asked.insert(name.clone(), Asked { strength, asked_at: now, number, answer });
         CacheLookup::Nothing(CacheMiss { cache: self, name, number, answer: sender })
+    }
+
+    /// Drops the result for a key of which the watched cache has a later state, and any read of it in progress.
+    pub(crate) fn forget_result(&self, name: &Name) {
+        let mut slices = self.lock();
+        slices.take(name);
+        slices.asked.remove(name);
+    }
+
+    /// Marks the cache as used, so that writes invalidate its entries.
+    pub(crate) fn begin_use(&self) {
+        if !self.is_used.load(Ordering::SeqCst) {
+            self.is_used.store(true, Ordering::SeqCst);
+        }
     }
 
     /// Returns a guard to hold during a write. Dropping it invalidates the cache entries of `names`.

@@ -334,7 +334,7 @@ impl Client {
         find(self.pool.refresh(options.timeout.min(CONNECT_TIMEOUT)).await.map_err(Error::of_read)?).ok_or(unknown)
     }
 
-    async fn read(&self, key: Bytes, options: &Options) -> Result<Get, Error> {
+    pub(crate) async fn read(&self, key: Bytes, options: &Options) -> Result<Get, Error> {
         match self.perform(Operation::Get { key }, options).await? {
             Outcome::Get(get) => Ok(get),
             Outcome::Written(_) | Outcome::Change(_) => Err(wrong_kind()),
@@ -346,7 +346,7 @@ impl Client {
         options.check().map_err(Error::BadInput)?;
         let began = Instant::now();
         if options.is_watched
-            && let Some(get) = self.pool.cache.watched.look(self, &key, options, self.pool.age(began))
+            && let Some(get) = self.pool.cache.watched.get(self, &key, options, began).await?
         {
             return Ok(get);
         }

@@ -76,6 +76,7 @@ pub(crate) struct Connection {
     address: Arc<str>,
     /// The protocol version of the connection.
     version: u8,
+    cluster_id: u64,
     commands: mpsc::Sender<Command>,
 }
 
@@ -102,7 +103,7 @@ impl Connection {
         let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection()).run());
-        Ok((Connection { address, version, commands }, routing))
+        Ok((Connection { address, version, cluster_id: routing.cluster_id(), commands }, routing))
     }
 
     /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
@@ -146,6 +147,11 @@ impl Connection {
 
     pub(crate) fn address(&self) -> &Arc<str> {
         &self.address
+    }
+
+    /// The cluster of the node, which may differ from the client's if the address has been reused.
+    pub(crate) fn cluster_id(&self) -> u64 {
+        self.cluster_id
     }
 
     pub(crate) fn is_same(&self, other: &Connection) -> bool {

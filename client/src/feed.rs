@@ -54,8 +54,16 @@ pub enum FeedEvent {
         /// so the caller must check [`Get::expires_at`].
         get: Get,
     },
-    /// A full listing of the keys begins, either because the feed is starting or because its cursor has expired.
+    /// A full listing of the keys begins, because the feed is starting, its cursor has expired, or the cluster was
+    /// restored to an earlier state. The consumer should delete its stored cursor.
     Reset,
+    /// Reports a position within a long listing. A feed that resumes from it continues the listing, and ends it with
+    /// [`FeedEvent::Loaded`]. It does not repeat [`FeedEvent::Reset`].
+    Listing {
+        /// Store it only together with the set of keys that have had no event since `Reset`. A consumer that would lose
+        /// that set ignores this event, and lists again after an interruption.
+        cursor: FeedCursor,
+    },
     /// The full listing of the keys is complete. The consumer should discard every key that has had no event since the
     /// last [`FeedEvent::Reset`].
     Loaded {
@@ -124,8 +132,7 @@ impl FeedWanted {
     }
 
     /// Sets the feed's target memory use, in bytes. The default is 32 MiB. A smaller target makes the feed slower and
-    /// causes more duplicate events. The feed always needs at least 40 KiB plus one value for each shard of the
-    /// cluster.
+    /// causes more duplicate events. The feed also needs 4 KiB and one value for each shard of the cluster.
     #[must_use]
     pub fn memory(mut self, bytes: usize) -> FeedWanted {
         self.memory_bytes = bytes;
@@ -200,12 +207,13 @@ impl Feed {
                     state_of(&key, answer).map(|(key, get)| FeedEvent::Key { key, get })
                 }
                 FeedFollowerEvent::Reset => Ok(FeedEvent::Reset),
+                FeedFollowerEvent::Listing(cursor) => Ok(FeedEvent::Listing { cursor }),
                 FeedFollowerEvent::Loaded(cursor) => Ok(FeedEvent::Loaded { cursor }),
                 FeedFollowerEvent::Progress { cursor, current } => {
                     let current = current.map(|time| self.exchange.instant_of(time)).map(Instant::into_std);
                     Ok(FeedEvent::Progress { cursor, current })
                 }
-                FeedFollowerEvent::Stalled { node } => Err(self.exchange.error_at(node)),
+                FeedFollowerEvent::Stalled { node } => Err(self.exchange.on_stalled(node)),
                 FeedFollowerEvent::Recreated => Err(self.end_with(CursorError::KeyspaceDropped)),
             };
         }
@@ -231,10 +239,16 @@ impl Feed {
             match self.follower.route(route, shards_in(&routing)) {
                 Ok(()) => self.exchange.routing = Some(Arc::clone(&routing)),
                 Err(RouteError::Cursor(error)) => return Err(self.end_with(error)),
-                Err(RouteError::Outdated) if is_refreshed => {
-                    sleep(REFRESH_INTERVAL_MIN).await;
-                    return Err(Error::Refused { refusal: Refusal::EpochTooOld, retry_after: None });
-                }
+                // Only a survey gives the client an earlier topology than it had.
+                Err(RouteError::Outdated) if self.exchange.routing.is_some() => self.follower.start_over(),
+                Err(RouteError::Outdated) if is_refreshed => match self.exchange.survey().await {
+                    Some(epoch) if epoch == routing.epoch() => self.follower.start_over(),
+                    Some(_) => {}
+                    None => {
+                        sleep(REFRESH_INTERVAL_MIN).await;
+                        return Err(Error::Refused { refusal: Refusal::EpochTooOld, retry_after: None });
+                    }
+                },
                 Err(RouteError::Outdated) => is_refreshed = self.exchange.client.refresh().await.map(|_| true)?,
             }
         }

@@ -61,6 +61,8 @@ pub const WATCHED_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum wait time of a watch's long poll. The client's cache derives the wait from `max_staleness`, but never goes
 /// below this.
 pub const WATCHED_WAIT_MIN: Duration = Duration::from_millis(30);
+/// How long a get of a watched key that is not cached waits for a majority, before it reads as its level demands.
+pub const WATCHED_READ_WITHIN: Duration = Duration::from_secs(1);
 /// The quota of one watch or feed within a shared memory budget, in bytes. A single value larger than the quota is
 /// still allowed.
 pub const SHARED_MEMORY_BYTES_EACH: u32 = 2 * 1024 * 1024;

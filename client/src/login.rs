@@ -35,6 +35,8 @@ use crate::trust::CaFileVerifier;
 pub struct Login {
     user: Option<Arc<(String, String)>>,
     tls: Option<Arc<ClientConfig>>,
+    /// Returns the current CA file, if it can change.
+    authorities: Option<Arc<dyn Fn() -> String + Send + Sync>>,
     client_name: Arc<str>,
 }
 
@@ -70,7 +72,7 @@ impl Login {
 
     /// Creates a login without a user, for TLS to a cluster that allows anonymous clients.
     pub fn anonymous() -> Login {
-        Login { user: None, tls: None, client_name: CLIENT_NAME.into() }
+        Login { user: None, tls: None, authorities: None, client_name: CLIENT_NAME.into() }
     }
 
     /// Sets the name that identifies this program to operators, for example in the list of clients without a login in
@@ -126,6 +128,14 @@ impl Login {
         self
     }
 
+    /// Verifies each new connection with the CA file that `pem` returns at that time, so that a client outlives a
+    /// change of the CA. The file given to [`Login::trust_pem`] applies whenever `pem` returns no valid one. Without
+    /// `trust_pem` the login uses no TLS.
+    #[must_use]
+    pub fn follow_authorities(self, pem: impl Fn() -> String + Send + Sync + 'static) -> Login {
+        Login { authorities: Some(Arc::new(pem)), ..self }
+    }
+
     /// The user name and password; `None` if anonymous.
     pub fn user(&self) -> Option<(&str, &str)> {
         self.user.as_deref().map(|(user, password)| (user.as_str(), password.as_str()))
@@ -137,7 +147,11 @@ impl Login {
 
     /// The TLS configuration; `None` if connections are unencrypted.
     pub fn tls(&self) -> Option<Arc<ClientConfig>> {
-        self.tls.clone()
+        let first = self.tls.as_ref()?;
+        let current = self.authorities.as_ref().and_then(|pem| Login::anonymous().trust_pem(pem()).ok()?.tls);
+        let Some(mut current) = current else { return Some(Arc::clone(first)) };
+        Arc::make_mut(&mut current).alpn_protocols.clone_from(&first.alpn_protocols);
+        Some(current)
     }
 
     /// Returns true if it is safe to send this login from the local address `own` to `peer`. A password may be sent

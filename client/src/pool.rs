@@ -262,6 +262,14 @@ impl Pool {
         }
     }
 
+    /// Replaces the topology of `epoch` with `routing`, even if that is older, as it is after a restore.
+    pub(crate) fn replace_routing(&self, epoch: u64, routing: Routing) {
+        let mut current = self.routing.write().unwrap_or_else(PoisonError::into_inner);
+        if current.epoch() == epoch {
+            *current = Arc::new(routing);
+        }
+    }
+
     /// Schedules a topology refresh if `epoch`, taken from a reply, is newer than the known one.
     pub(crate) fn notice_epoch(self: &Arc<Pool>, epoch: u64) {
         if epoch > self.routing().epoch() {

@@ -4,8 +4,10 @@
 //! that state machine.
 
 pub(crate) mod cached;
+mod epoch_survey;
 pub(crate) mod exchange;
 pub(crate) mod memory;
+mod ordered_read;
 mod requests;
 
 use core::time::Duration;
@@ -109,8 +111,9 @@ impl Watch {
     /// # Errors
     /// - A [retryable](Error::is_retryable) error: requests to too many replicas of some key have been failing for as
     ///   long as the timeout in the options. The next call continues the watch, and no change is missed.
-    /// - [`Error::Rejected`]: too many replicas run a version without watches, have reached their limit of watches, or
-    ///   refuse the login. The next call tries again.
+    /// - [`Error::Rejected`]: too many replicas run a version without watches, have reached their limit of watches,
+    ///   refuse the login, or belong to another cluster than the one that the client connected to. The next call tries
+    ///   again.
     /// - [`Refusal::UnknownKeyspace`](crate::Refusal::UnknownKeyspace): the keyspace does not exist, or the user is not
     ///   allowed to read it. The watch has ended, and returns this error from then on. Invalid arguments of
     ///   [`Client::watch`] end it in the same way.
@@ -153,7 +156,7 @@ impl Watch {
                 Some(FollowerEvent::Current(time)) => {
                     return Ok((WatchEvent::Current { as_of: self.exchange.instant_of(time).into_std() }, age(time)));
                 }
-                Some(FollowerEvent::Stalled { node }) => return Err(self.exchange.error_at(node)),
+                Some(FollowerEvent::Stalled { node }) => return Err(self.exchange.on_stalled(node)),
                 None => {}
             }
             if let Some((routing, copies)) = self.exchange.new_routing().await? {

@@ -278,8 +278,8 @@ pub const FEED_NOTIFICATION_BYTES: usize = 256;
 /// Maximum size of a reply to a change feed request, in bytes: enough for 1,000 short keys. The size is the memory that
 /// the reply's notifications occupy.
 pub const FEED_REPLY_BYTES_MAX: usize = 256 * 1024;
-/// The smallest reply size that a change feed's client requests from a shard, in bytes. The client divides its memory
-/// budget among all shards that it reads from, but never goes below this.
+/// The smallest reply size that a feed's client requests from a shard with a backlog, in bytes. Each reply from the
+/// store costs the shard a page of its scan.
 pub const FEED_REPLY_BYTES_MIN: usize = 4 * 1024;
 /// The memory that a feed's client needs to remember the last state of one key, in bytes.
 pub const FEED_STATE_BYTES: usize = 96;
@@ -288,6 +288,8 @@ pub const FEED_READS_PER_SHARD_MAX: usize = 256;
 /// Maximum number of nodes that get their own resume time in a change feed's cursor. The nodes that lag furthest behind
 /// get one. All others share a single resume time.
 pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
+/// Maximum number of starts for which a shard can tell that they followed a restore. A cursor rarely outlasts more.
+pub const FEED_DOWNTIMES_MAX: usize = 16;
 /// Minimum time between two cursors that a feed emits, so that a consumer has time to store each one.
 pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a change feed's long-poll request (`CHANGES`) waits for a change. An idle feed gets a new cursor this

@@ -171,6 +171,16 @@ pub enum Planted {
     /// Planted bug: a change feed takes its resume time from the wall clock. That time may exceed the persisted upper
     /// bound on the shard's timestamps.
     WatermarkNotDurable,
+    /// Planted bug: a feed waits if more than N/2 members fail, even if they share no key.
+    FeedCountsMembers,
+    /// Planted bug: the cursor of a listing passes keys that have not been read.
+    ListingCursorBeforeEvents,
+    /// Planted bug: a shard continues a feed from a watermark that a restore has undone.
+    RestoreUnnoticed,
+    /// Planted bug: a watch that has fallen out of the buffer of recent writes continues at the oldest one.
+    TailGapIgnored,
+    /// Planted bug: a feed that has fallen out of the buffer of recent writes continues at the oldest one.
+    FeedTailGapIgnored,
     /// Planted bug: a coordinator never hedges a slow get.
     NoHedge,
     /// Planted bug: a coordinator asks replicas in the order of the preference list, however late they are.

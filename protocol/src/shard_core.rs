@@ -269,6 +269,13 @@ impl ShardCore {
         self.state.repair.save(self.epoch(), self.state.durability.durable(), self.state.feeds.timeline.save())
     }
 
+    /// Lowers the number of recent writes that the shard keeps for watches and feeds. A simulation has too few writes
+    /// to reach the usual limits.
+    pub fn limit_tails(&mut self, writes: usize) {
+        self.state.watches.limit_tail(writes);
+        self.state.feeds.limit_tail(writes);
+    }
+
     /// The keys that clients request most often.
     pub fn hot_keys(&self) -> &HotKeys {
         &self.state.hot_keys

@@ -58,7 +58,9 @@ use crate::api::{Clients, RestTotals};
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits};
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
-use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL};
+use crate::limits::{
+    ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL,
+};
 use crate::logging::LogLevels;
 use crate::page::{Memory, Query, look_up, page};
 use crate::supervisor::{Lifecycle, LifecycleStage};
@@ -92,6 +94,7 @@ const LIMITS: ListenerLimits = ListenerLimits {
     head_within: ADMIN_REQUEST_WITHIN,
     head_bytes_max: ADMIN_HEAD_BYTES_MAX,
     window_bytes: ADMIN_WINDOW_BYTES,
+    streams_max: ADMIN_STREAMS_MAX,
 };
 
 /// Starts the admin HTTP server on the TCP `listeners`, and on the Unix socket if there is one. The server runs until

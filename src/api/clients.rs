@@ -41,15 +41,14 @@ impl Clients {
     pub(crate) async fn for_request(
         &self,
         head: &Parts,
-        entrance: &HttpEntrance,
+        entrance: &Arc<HttpEntrance>,
         lifecycle: &Lifecycle,
     ) -> Result<Client, Option<Error>> {
         let principal = principal_of(head);
         let connect = async || {
             let node = lifecycle.with_node(|node| node.status()).ok_or(None)?;
             let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
-            let authorities = entrance.with_access(pem_of_all);
-            connect((node.node, node.listen), login, &authorities).await.map_err(Some)
+            connect((node.node, node.listen), login, entrance).await.map_err(Some)
         };
         let client = entrance.with_access(|access| self.of(principal, access));
         client.get_or_try_init(connect).await.cloned()
@@ -90,15 +89,17 @@ impl Clients {
 async fn connect(
     (node, listen): (NodeId, SocketAddr),
     login: Option<(String, String)>,
-    authorities: &str,
+    entrance: &Arc<HttpEntrance>,
 ) -> Result<Client, Error> {
     let address = reachable(listen).to_string();
     let login = match login {
         // If the cluster has no CA, this connection is unencrypted. That is safe, because the password never leaves
         // this machine.
         Some((user, password)) => {
-            let login = Login::new(user, password);
-            login.clone().trust_pem(authorities).map_or(login, Login::request_cluster_certificate)
+            // An open stream keeps its client, which must then trust the authorities of later connections.
+            let following = Arc::clone(entrance);
+            let login = Login::new(user, password).follow_authorities(move || following.with_access(pem_of_all));
+            login.clone().trust_pem(entrance.with_access(pem_of_all)).map_or(login, Login::request_cluster_certificate)
         }
         None => Login::anonymous(),
     };

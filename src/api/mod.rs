@@ -13,6 +13,7 @@
 mod budget;
 mod clients;
 mod execution;
+mod follower_memory;
 mod grpc;
 mod incoming;
 mod outgoing;
@@ -40,7 +41,8 @@ use tokio::sync::watch;
 
 use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits};
 use crate::limits::{
-    API_WINDOW_BYTES, REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER,
+    API_STREAMS_MAX, API_WINDOW_BYTES, REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING,
+    REST_SLOW_AFTER,
 };
 use crate::supervisor::Lifecycle;
 use budget::Budget;
@@ -85,7 +87,7 @@ struct Rest {
     lifecycle: Arc<Lifecycle>,
     clients: Clients,
     budget: Budget,
-    followers: watching::FollowerMemory,
+    followers: follower_memory::FollowerMemory,
     totals: Arc<RestTotals>,
     patience: Patience,
     /// Signals shutdown: the channel's sender is dropped when the port closes.
@@ -119,6 +121,7 @@ pub(crate) fn start(
         head_within: patience.head,
         head_bytes_max: REST_HEAD_BYTES_MAX,
         window_bytes: API_WINDOW_BYTES,
+        streams_max: API_STREAMS_MAX,
     };
     let (ends, ended) = flume::bounded(0);
     std::thread::Builder::new().name("rest".to_owned()).spawn(move || {

@@ -4,8 +4,7 @@
 //! request's user, and connects to the cluster's members like any other client. Each response stream has its own watch
 //! or feed in the client, called a *follower*.
 //!
-//! Each stream runs in its own async task. If the HTTP client stops reading, the task drops the follower after a
-//! timeout.
+//! Each stream runs in its own async task. `follower_memory` decides when a stream that is not read ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,23 +16,15 @@ use futures_lite::{Stream, stream};
 use rondo_client::{Client, Error, Feed, FeedCursor, FeedEvent, FeedWanted, Get, Options, Watch, WatchEvent};
 use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::Instant;
 
 use super::execution::EncodedSize;
 use super::outgoing::piece_of;
 use super::{Problem, Rest};
 use crate::limits::{
-    API_FEED_BYTES, API_FEED_SHARD_BYTES, API_FOLLOWERS_BYTES_MAX, API_WATCH_BYTES, API_WATCH_KEY_BYTES,
-    API_WATCH_READ_WITHIN, API_WATCH_VALUES_BYTES_MAX, API_WRITE_BYTES,
+    API_FEED_BYTES, API_FEED_SHARD_BYTES, API_WATCH_BYTES, API_WATCH_KEY_BYTES, API_WATCH_READ_WITHIN, API_WRITE_BYTES,
 };
-
-/// The memory budgets shared by all key watches and change feeds on the HTTP port: one for their state, and one for
-/// their unsent values.
-pub(super) struct FollowerMemory {
-    states: Arc<Semaphore>,
-    values: Arc<Semaphore>,
-}
 
 /// Selects what a watch stream follows: a list of keys, or a feed of the changes under a key prefix.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,6 +37,8 @@ pub(super) enum Followed {
 pub(super) enum Update {
     Key(Bytes, Get),
     Reset,
+    /// A cursor within a listing.
+    Listing(FeedCursor),
     Loaded(FeedCursor),
     /// A progress notification. For a change feed, it holds the cursor from which the client can resume. For a watch of
     /// specific keys, it holds `None`.
@@ -66,13 +59,6 @@ pub(super) struct Subscription {
 enum UpdateSource {
     Keys(Box<Watch>),
     Feed(Box<Feed>),
-}
-
-impl Default for FollowerMemory {
-    fn default() -> FollowerMemory {
-        let [states, values] = [API_FOLLOWERS_BYTES_MAX, API_WATCH_VALUES_BYTES_MAX].map(Semaphore::new).map(Arc::new);
-        FollowerMemory { states, values }
-    }
 }
 
 impl Followed {
@@ -103,9 +89,8 @@ impl Subscription {
         followed: Followed,
     ) -> Result<Subscription, Problem> {
         let (client, memory) = (rest.client(head).await?, &rest.followers);
-        let bytes = followed.bytes(&client)?.min(API_FOLLOWERS_BYTES_MAX) as u32;
-        let full = |_| Problem::busy("the node has reached its limit of REST and gRPC watches; try another node");
-        let permit = Arc::clone(&memory.states).try_acquire_many_owned(bytes).map_err(full)?;
+        let full = || Problem::busy("the node has reached its limit of REST and gRPC watches; try another node");
+        let permit = memory.reserve(followed.bytes(&client)?).ok_or_else(full)?;
         let (options, values) = (Options::new().keyspace(keyspace), Arc::clone(&memory.values));
         let source = match followed {
             Followed::Keys(keys) => UpdateSource::Keys(Box::new(client.watch(keys, &options).share_memory(values))),
@@ -158,7 +143,12 @@ impl Subscription {
             loop {
                 let piece = async { self.encode(next?, size_of, encode).await }.await;
                 let is_last = piece.is_err();
-                if !matches!(timeout(API_WATCH_READ_WITHIN, sender.send(piece)).await, Ok(Ok(()))) || is_last {
+                let is_sent = tokio::select! {
+                    biased;
+                    sent = sender.send(piece) => sent.is_ok(),
+                    () = self.rest.followers.needed_after(API_WATCH_READ_WITHIN) => false,
+                };
+                if !is_sent || is_last {
                     return;
                 }
                 next = tokio::select! {
@@ -197,6 +187,7 @@ impl UpdateSource {
                 UpdateSource::Feed(feed) => match feed.next().await? {
                     FeedEvent::Key { key, get } => Update::Key(key, get),
                     FeedEvent::Reset => Update::Reset,
+                    FeedEvent::Listing { cursor } => Update::Listing(cursor),
                     FeedEvent::Loaded { cursor } => Update::Loaded(cursor),
                     FeedEvent::Progress { cursor, .. } => Update::Progress(Some(cursor)),
                     _ => continue,

@@ -41,7 +41,7 @@ const CURSOR_FILE_BYTES_MAX: u64 = 4096;
 #[command(group(clap::ArgGroup::new("selection").required(true).args(["keys", "prefix", "all"])))]
 pub(crate) struct WatchArguments {
     /// The keys to watch, at most 1,024
-    #[arg(value_name = "KEY", conflicts_with_all = ["cursor_file", "from_now", "part"])]
+    #[arg(value_name = "KEY", conflicts_with_all = ["cursor_file", "resume_listing", "from_now", "part"])]
     keys: Vec<String>,
     /// Follow all keys that start with this prefix
     #[arg(long, value_name = "TEXT")]
@@ -58,6 +58,10 @@ pub(crate) struct WatchArguments {
     /// Save the feed position in this file, and resume from it if it exists
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
+    /// Save positions within a listing too, so that a later run continues it without a reset line; the default if the
+    /// output is appended to a file
+    #[arg(long, requires = "cursor_file", conflicts_with = "from_now")]
+    resume_listing: bool,
     /// Skip the initial listing of all keys, unless resuming from a cursor
     #[arg(long)]
     from_now: bool,
@@ -101,6 +105,8 @@ fn follow_feed(arguments: &WatchArguments, options: &Options, out: &WholeLines) 
     let wanted = FeedWanted::new().prefix(prefix).part(index, count).from_now(arguments.from_now);
     let wanted = wanted.cursor(file.map(load_cursor).transpose()?.flatten());
     let (client, began) = (arguments.target.connect()?, Instant::now());
+    // The reader of a later run needs the lines of this one, or it takes the keys before the cursor for absent.
+    let resumes_listing = arguments.resume_listing || (out.is_appended && !arguments.from_now);
     let (mut feed, mut unsaved, mut save_at) = (client.feed(&wanted, options), None, began);
     loop {
         let mut is_done = false;
@@ -110,7 +116,15 @@ fn follow_feed(arguments: &WatchArguments, options: &Options, out: &WholeLines) 
         };
         match event {
             Ok(Some(FeedEvent::Key { key, get })) => out.print(&key_json(&key, &get))?,
-            Ok(Some(FeedEvent::Reset)) => out.print(&json!({ "event": "reset" }))?,
+            Ok(Some(FeedEvent::Reset)) => {
+                // After this line a later run must list again, but the old cursor might be accepted.
+                file.filter(|file| !arguments.from_now && file.exists())
+                    .map(|file| save_cursor(file, &""))
+                    .transpose()?;
+                unsaved = None;
+                out.print(&json!({ "event": "reset" }))?;
+            }
+            Ok(Some(FeedEvent::Listing { cursor })) if resumes_listing => unsaved = Some(cursor),
             Ok(Some(FeedEvent::Loaded { cursor })) => {
                 out.print(&json!({ "event": "loaded" }))?;
                 (unsaved, save_at) = (Some(cursor), began);
@@ -169,7 +183,7 @@ fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> Failure {
 }
 
 /// Saves the change feed's resume cursor in `file`, replacing the file atomically.
-fn save_cursor(file: &Path, cursor: &FeedCursor) -> Result<(), Failure> {
+fn save_cursor(file: &Path, cursor: &dyn std::fmt::Display) -> Result<(), Failure> {
     // Sync standard output first, so that the saved cursor is not ahead of the output after a power failure. Only real
     // I/O errors count, because syncing always fails on pipes and terminals.
     if let Err(error @ (Errno::IO | Errno::NOSPC | Errno::DQUOT)) = rustix::fs::fdatasync(io::stdout()) {

@@ -22,6 +22,8 @@ use crate::signals::{die_of, stop_signals};
 
 pub(super) struct WholeLines {
     out: File,
+    /// True if the lines are appended to a file, after those of earlier runs.
+    pub(super) is_appended: bool,
     shared: Arc<Shared>,
 }
 
@@ -37,7 +39,8 @@ struct Shared {
 impl WholeLines {
     pub(super) fn open() -> io::Result<WholeLines> {
         let (out, shared) = (File::from(io::stdout().as_fd().try_clone_to_owned()?), Arc::new(Shared::default()));
-        if out.metadata()?.is_file() && fcntl_getfl(&out)?.contains(OFlags::APPEND) {
+        let is_appended = out.metadata()?.is_file() && fcntl_getfl(&out)?.contains(OFlags::APPEND);
+        if is_appended {
             end_last_line(&out)?;
         }
         // With a handler, a write beyond the limit for a file's size fails instead of ending the process.
@@ -51,7 +54,7 @@ impl WholeLines {
             }
             die_of(signal);
         })?;
-        Ok(WholeLines { out, shared })
+        Ok(WholeLines { out, is_appended, shared })
     }
 
     /// Writes one line. It has left this process on return, so a cursor that is saved next is not ahead of it.

@@ -40,7 +40,7 @@ use super::traffic::{Metered, Traffic};
 use super::{Arrival, ListenerLimits};
 use crate::limits::{
     HTTP_ACCEPT_RETRY_AFTER, HTTP_ANSWER_TAKEN_WITHIN, HTTP_STOP_GRACE, HTTP_STOP_PROGRESS_BYTES, HTTP2_CANCELLED_MAX,
-    HTTP2_SEND_BYTES, HTTP2_STREAMS_MAX,
+    HTTP2_SEND_BYTES,
 };
 
 /// The first byte of a TLS connection: the record type `handshake`. No HTTP request begins with it.
@@ -239,7 +239,7 @@ fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
     http.http2()
         .timer(TokioTimer::new())
         .max_header_list_size(limits.head_bytes_max as u32)
-        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        .max_concurrent_streams(limits.streams_max)
         .max_pending_accept_reset_streams(HTTP2_CANCELLED_MAX)
         .initial_stream_window_size(limits.window_bytes)
         .initial_connection_window_size(limits.window_bytes)

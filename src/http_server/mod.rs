@@ -42,6 +42,8 @@ pub(crate) struct ListenerLimits {
     pub(crate) head_bytes_max: usize,
     /// The HTTP/2 flow-control window: the body bytes that a client may send before they are read.
     pub(crate) window_bytes: u32,
+    /// The maximum number of concurrent requests on one HTTP/2 connection.
+    pub(crate) streams_max: u32,
 }
 
 /// The host names that are accepted in a request's `Host` header, in addition to IP addresses and `localhost`.

@@ -1,17 +1,19 @@
 //! `rondo watch` and `rondo lock`, and the client's features that rest on watches.
 
+use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use rondo_client::Operation;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::account::patient;
 use crate::support::redis::Program;
 use crate::support::shell::Shell;
-use crate::support::{REGISTERS, TestCluster, end_of, eventually, metric, send, skip, spawn};
+use crate::support::{REGISTERS, SOON, TestCluster, end_of, eventually, metric, send, skip, spawn};
 
 /// Starts workers in another process group, in another session, and as an orphan. They keep standard output open.
 const DETACHED: &str = "timeout 600 sleep 600 & setsid sleep 600 & (setsid sleep 600 &);";
@@ -63,6 +65,29 @@ fn the_command_prints_states_and_resumes_from_its_cursor_file() {
     refusal("cart:", "another keyspace, prefix or part");
     std::fs::write(&file, "{}").expect("written");
     refusal("user:", "damaged");
+}
+
+#[test]
+fn the_command_continues_a_listing_that_was_interrupted() {
+    const KEYS: usize = 300;
+    let cluster = TestCluster::start(1, 1);
+    let puts = (0..KEYS).map(|number| Operation::put(format!("{number:04000}"), "v")).collect();
+    assert!(cluster.connect().batch(puts, &patient()).iter().all(Result::is_ok));
+    let file = cluster.directory.path().join("cursor");
+    let arguments = ["watch", "--all", "--once", "--resume-listing", "--cursor-file", file.to_str().expect("text")];
+    // The pipe holds only a few of these lines, so the command is at most that far ahead.
+    let ((mut child, mut lines), mut first) = (start(&cluster, &arguments), Vec::new());
+    while !std::fs::read_to_string(&file).is_ok_and(|cursor| 1 < cursor.len()) {
+        first.push(summary(&next_line(&mut lines)));
+    }
+    child.kill().and_then(|()| child.wait()).expect("it is ours");
+    let is_whole = |line: &String| serde_json::from_str::<Value>(line).is_ok();
+    first.extend(lines.map_while(Result::ok).filter(is_whole).map(|line| summary(&line)));
+    let rest: Vec<_> = String::from_utf8_lossy(&cluster.rondo(&arguments).stdout).lines().map(summary).collect();
+    let count = |lines: &[String], event: &str| lines.iter().filter(|line| line.starts_with(event)).count();
+    assert_eq!(["reset", "loaded"].map(|event| (count(&first, event), count(&rest, event))), [(1, 0), (0, 1)]);
+    let keys: HashSet<_> = first.iter().chain(&rest).filter(|line| line.starts_with("key")).collect();
+    assert_eq!(keys.len(), KEYS);
 }
 
 #[test]
@@ -252,6 +277,26 @@ fn a_watched_key_costs_one_get_for_each_change() {
     for number in 21..60 {
         reader.put("hot", number.to_string(), &patient()).expect("stored");
         assert!((0..20).all(|_| read() == Some(number.to_string().into())), "its own write");
+    }
+}
+
+#[test]
+fn a_watched_key_never_goes_back_to_a_replaced_value() {
+    let cluster = TestCluster::start(1, 1);
+    let (reader, writer) = (cluster.connect(), cluster.connect());
+    let cached = patient().max_staleness(Duration::from_secs(3600)).watched(true);
+    let read = || reader.get("key", &cached).expect("read").value().cloned();
+    for (writer, name) in [(&writer, "another client"), (&reader, "the reader")] {
+        writer.put("key", name, &patient()).expect("stored");
+        assert!(eventually(|| read() == Some(name.into())));
+        writer.put("key", "brief", &patient().ttl(Duration::from_millis(1500))).expect("stored");
+        let (mut seen, began) = (vec![Some(name.into())], std::time::Instant::now());
+        // Without a pause, because a stale value would show for a round trip only.
+        while seen.last() != Some(&None) && began.elapsed() < SOON {
+            seen.push(read());
+            seen.dedup();
+        }
+        assert!((0..1000).all(|_| read().is_none()) && !seen[1..].contains(&seen[0]), "{seen:?}");
     }
 }
 

@@ -16,7 +16,7 @@ pub struct Mirror {
     pub cursor: Option<FeedCursor>,
     /// The keys without an event in the listing in progress.
     unnamed: BTreeSet<Bytes>,
-    resets: usize,
+    pub resets: usize,
     events: usize,
 }
 
@@ -129,6 +129,21 @@ fn a_copy_equals_the_keyspace_after_kills_a_lost_disk_a_join_and_restarts_of_the
     order(&cluster, "cluster status");
     write(&client, 800..1000, None, &mut expected);
     check(&expected, "a join");
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_feed_lists_and_follows_while_a_rack_of_two_nodes_is_down() {
+    let mut cluster = TestCluster::lay_out(6, 1);
+    (0..6).for_each(|node| cluster.node(node).set("--rack", &format!("r{}", node % 3)));
+    cluster.found();
+    let (client, mut expected, mut mirror) = (cluster.connect(), Mirror::default(), Mirror::default());
+    write(&client, 0..100, Some("listed"), &mut expected);
+    [2, 5].into_iter().for_each(|node| cluster.node(node).kill());
+    mirror.resume(&client, &FeedWanted::new(), &patient());
+    write(&client, 0..50, None, &mut expected);
+    mirror.resume(&client, &FeedWanted::new(), &patient());
+    assert_eq!((mirror.values, mirror.resets), (expected.values, 1));
 }
 
 #[test]

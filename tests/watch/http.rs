@@ -1,9 +1,11 @@
 //! Long polls and server-sent events.
 
+use std::collections::HashSet;
 use std::io::BufRead;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use rondo_client::Operation;
 use serde_json::Value;
 
 use crate::support::account::patient;
@@ -79,8 +81,7 @@ fn a_watch_takes_the_most_keys_in_its_query_or_as_a_form() {
     for (status, mut http) in
         [open(&cluster, &format!("default?{}", form(1024, "")), ""), post(longest, "x-www-form-urlencoded")]
     {
-        let keys: std::collections::HashSet<_> =
-            (0..1024).map(|_| next_event(&mut http, "key")["key"].to_string()).collect();
+        let keys: HashSet<_> = (0..1024).map(|_| next_event(&mut http, "key")["key"].to_string()).collect();
         assert_eq!((status, keys.len()), (200, 1024));
     }
     assert_eq!([post(form(1025, ""), "x-www-form-urlencoded").0, post(form(1, ""), "json").0], [400, 415]);
@@ -129,6 +130,58 @@ fn events_resume_from_the_last_id_and_end_when_the_right_is_revoked() {
         // 404 once the node hides the keyspace from a user who has no right to it.
         let status = next_event(stream, "problem")["status"].clone();
         assert!(status == 403 || status == 404, "{status}");
+    }
+}
+
+#[test]
+fn a_long_listing_continues_from_the_id_of_a_listing_event() {
+    const KEYS: usize = 100;
+    let cluster = TestCluster::start(1, 1);
+    let puts = (0..KEYS).map(|number| Operation::put(format!("{number:04000}"), "v")).collect();
+    assert!(cluster.connect().batch(puts, &patient()).iter().all(Result::is_ok));
+    let (mut keys, mut headers, mut resets, mut streams) = (HashSet::new(), String::new(), 0, 0);
+    // Each stream breaks off at its first cursor.
+    let mut is_loaded = false;
+    while !is_loaded {
+        streams += 1;
+        for line in open(&cluster, "default", &headers).1.0.lines().map(|line| line.expect("text")) {
+            resets += usize::from(line == "event: reset");
+            is_loaded |= line == "event: loaded";
+            if let Some(cursor) = line.strip_prefix("id: ") {
+                headers = format!("last-event-id: {cursor}\r\n");
+                break;
+            }
+            let data = line.strip_prefix("data: ").and_then(|data| serde_json::from_str::<Value>(data).ok());
+            keys.extend(data.and_then(|data| Some(data["key"]["text"].as_str()?.to_owned())));
+        }
+    }
+    assert_eq!((keys.len(), resets, 2 < streams), (KEYS, 1, true));
+}
+
+#[test]
+fn an_open_stream_outlives_a_change_of_the_ca() {
+    let mut cluster = TestCluster::start(3, 1);
+    cluster.log_in();
+    let login = BASE64_STANDARD.encode(format!("tester:{}", cluster.password()));
+    let login = format!("authorization: Basic {login}\r\n");
+    assert!(eventually(|| open(&cluster, "default?key=key", &login).0 == 200));
+    let mut streams = ["default?key=key", "default?prefix=key"].map(|query| open(&cluster, query, &login).1);
+    for step in ["--add", "--retire"] {
+        assert!(eventually(|| cluster.nodes()[0].order(&["cluster", "ca", step]).status.success()), "{step}");
+    }
+    // The streams' node must verify the new certificates when it connects to these nodes again.
+    for node in 1..3 {
+        cluster.node(node).stop();
+        cluster.node(node).restart();
+    }
+    let put = || Http::connect(cluster.nodes()[1].http).ask("PUT /v1/kv/default/key", &login, b"later").status;
+    assert!(eventually(|| (200..300).contains(&put())));
+    for stream in &mut streams {
+        while next_event(stream, "key")["values"][0]["text"] != "later" {}
+        // Only a majority of the replicas confirms that a watch is current.
+        let lines = (&mut stream.0).lines().map(|line| line.expect("text"));
+        let mut events = lines.filter(|line| line == "event: progress" || line == "event: problem");
+        assert_eq!(events.next().as_deref(), Some("event: progress"));
     }
 }
 

@@ -3,6 +3,7 @@
 mod commands;
 pub mod feed;
 mod http;
+mod other_histories;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

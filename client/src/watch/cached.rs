@@ -1,26 +1,30 @@
 //! A client-side cache that watches keep fresh. It serves gets that set [`Options::watched`].
 //!
-//! One background task per keyspace watches the cached keys. Only values read by that watch are cached here. The watch
-//! regularly confirms that it is up to date, with a `Current` event. Each confirmation resets the age of the cached
-//! values. If confirmations stop, the values grow stale, and gets query the cluster as they would without a watch.
+//! One background task per keyspace watches the cached keys. The watch regularly confirms that it is up to date, with a
+//! `Current` event. Each confirmation resets the age of the cached values. If confirmations stop, the values grow
+//! stale, and gets read the key themselves. They also do that until the watch has reported a key, and after a value has
+//! expired or this client has written it. The `entry` module orders the results from both sources.
+
+mod entry;
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
 
 use ahash::AHashMap;
 use bytes::Bytes;
 use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
 use rondo_protocol::wire::request::Level;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Watch, WatchEvent};
-use crate::cache::{Name, compact, expiry_of};
+use super::{Watch, WatchEvent, ordered_read};
+use crate::cache::Name;
 use crate::client::Client;
+use crate::error::Error;
 use crate::limits::{WATCHED_CHANGE_INTERVAL, WATCHED_KEY_KEPT, WATCHED_VALUES_BYTES_MAX, WATCHED_WAIT_MIN};
 use crate::options::Options;
 use crate::outcome::Get;
+use entry::{EntryStage, ReadResult, WatchedEntry};
 
 #[derive(Debug, Default)]
 pub(crate) struct WatchedCache(Mutex<AHashMap<Bytes, WatchedKeyspace>>);
@@ -32,70 +36,92 @@ struct WatchedKeyspace {
     value_bytes: usize,
     /// The watch has caught up to this time, according to its latest `Current` event.
     current: Duration,
-    /// Notified when this client writes a watched key. It wakes the keyspace's background task, which then reads the
-    /// key again.
-    written: Arc<Notify>,
+    /// Notified when an entry is outdated. It wakes the keyspace's background task, which then reads the key again.
+    outdated: Arc<Notify>,
     /// When a key was last added to the watch or removed from it.
     changed_at: Duration,
 }
 
-#[derive(Debug)]
-struct WatchedEntry {
-    /// The cached get result, the time at which its read began, and the time at which it expires.
-    state: Option<(Get, Duration, Duration)>,
-    stage: EntryStage,
-    /// When this key was last requested by a get, and the `max_staleness` of that get.
-    wanted: (Duration, Duration),
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum EntryStage {
-    /// The key has not been added to the watch yet.
-    New,
-    /// This client has written the key, so the cached value is invalid. The watch has not been asked to read the key
-    /// again yet.
-    Written,
-    /// The key is being watched. Reads that began before the given time may be stale, so their results are not cached.
-    Watched(Duration),
+enum Lookup {
+    Hit(Get),
+    /// The caller reads the key while it holds `reader`. `writes` is the entry's count of this client's writes.
+    Miss {
+        reader: Arc<tokio::sync::Mutex<()>>,
+        writes: u64,
+    },
+    NotWatched,
 }
 
 impl WatchedCache {
-    /// Returns the cached get result for `key`, if it is within `max_staleness`. If the key is not watched yet, queues
-    /// it to be watched, unless the watch is full.
-    pub(crate) fn look(&self, client: &Client, key: &Bytes, options: &Options, now: Duration) -> Option<Get> {
-        if matches!(options.level, Level::All | Level::Count(2..)) || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-            return None;
+    /// Serves a get that began at `began`. Returns `None` if the key cannot be watched, because of the consistency
+    /// level or the cache's limits.
+    pub(crate) async fn get(
+        &self,
+        client: &Client,
+        key: &Bytes,
+        options: &Options,
+        began: Instant,
+    ) -> Result<Option<Get>, Error> {
+        let (pool, until, mut turn) = (client.pool(), began + options.timeout, None);
+        pool.cache.begin_use();
+        loop {
+            let writes = match self.look(client, key, options, pool.age(began)) {
+                Lookup::Hit(get) => return Ok(Some(get)),
+                Lookup::NotWatched => return Ok(None),
+                Lookup::Miss { writes, .. } if turn.is_some() => writes,
+                Lookup::Miss { reader, .. } => {
+                    let no_answer = |_| Error::NoAnswer { address: "the cluster".into(), waited: options.timeout };
+                    turn = Some(timeout_at(until, reader.lock_owned()).await.map_err(no_answer)?);
+                    continue;
+                }
+            };
+            let asked_at = pool.age(Instant::now());
+            let get = Box::pin(ordered_read::read(client, key, options, until)).await?;
+            let result = ReadResult { get: &get, asked_at, now: pool.age(Instant::now()) };
+            let on_read = |entry: &mut WatchedEntry, space| entry.on_read(result, writes, space);
+            let is_accepted = self.lock().get_mut(&options.keyspace).and_then(|all| all.change(key, on_read));
+            pool.cache.forget_result(&(options.keyspace.clone(), key.clone()));
+            if is_accepted != Some(false) {
+                return Ok(Some(get));
+            }
         }
-        let (mut all, wanted) = (self.lock(), (now, options.max_staleness));
+    }
+
+    /// Looks for a state within `max_staleness`. If the key is not watched yet, queues it to be watched, unless the
+    /// watch is full.
+    fn look(&self, client: &Client, key: &Bytes, options: &Options, began: Duration) -> Lookup {
+        if matches!(options.level, Level::All | Level::Count(2..)) || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+            return Lookup::NotWatched;
+        }
+        let (mut all, wanted) = (self.lock(), (began, options.max_staleness));
         let keyspace = all.entry(options.keyspace.clone()).or_insert_with(|| {
             let keyspace = WatchedKeyspace::default();
-            tokio::spawn(keep_fresh(client.clone(), options.keyspace.clone(), Arc::clone(&keyspace.written)));
+            tokio::spawn(keep_fresh(client.clone(), options.keyspace.clone(), Arc::clone(&keyspace.outdated)));
             keyspace
         });
-        let Some(entry) = keyspace.entries.get_mut(key) else {
-            if keyspace.entries.len() < WATCH_KEYS_MAX && keyspace.key_bytes + key.len() <= WATCH_KEYS_BYTES_MAX {
+        let has_space =
+            keyspace.entries.len() < WATCH_KEYS_MAX && keyspace.key_bytes + key.len() <= WATCH_KEYS_BYTES_MAX;
+        let entry = match keyspace.entries.get_mut(key) {
+            Some(entry) => entry,
+            None if has_space => {
                 keyspace.key_bytes += key.len();
-                keyspace.entries.insert(key.clone(), WatchedEntry { state: None, stage: EntryStage::New, wanted });
+                keyspace.entries.entry(key.clone()).or_insert_with(|| WatchedEntry::new(wanted))
             }
-            return None;
+            None => return Lookup::NotWatched,
         };
         entry.wanted = wanted;
-        let (get, asked_at, expires_at) = entry.state.as_ref()?;
-        let is_recent = now.saturating_sub(keyspace.current.max(*asked_at)) <= options.max_staleness;
-        (is_recent && now < *expires_at).then(|| get.clone())
+        match entry.look(began, options.max_staleness, keyspace.current) {
+            Some(get) => Lookup::Hit(get),
+            None if entry.is_too_large => Lookup::NotWatched,
+            None => Lookup::Miss { reader: Arc::clone(&entry.reader), writes: entry.writes },
+        }
     }
 
     /// Invalidates the keys that this client has written.
     pub(crate) fn forget(&self, names: &[Name]) {
         let mut all = self.lock();
         for (keyspace, key) in names {
-            let Some(keyspace) = all.get_mut(keyspace) else { continue };
-            let Some(entry) = keyspace.entries.get_mut(key).filter(|entry| entry.stage != EntryStage::New) else {
-                continue;
-            };
-            entry.stage = EntryStage::Written;
-            keyspace.value_bytes -= entry.clear();
-            keyspace.written.notify_one();
+            all.get_mut(keyspace).and_then(|keyspace| keyspace.change(key, |entry, _| entry.on_write()));
         }
     }
 
@@ -107,7 +133,7 @@ impl WatchedCache {
 
 /// The background task that keeps one keyspace's cache entries fresh by watching their keys. It ends when no key has
 /// been requested for a while, or when the watch fails permanently.
-async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
+async fn keep_fresh(client: Client, name: Bytes, outdated: Arc<Notify>) {
     let (mut watch, pool) = (Watch::new(&client, &Options::new().keyspace(&name)), client.pool());
     let mut changes = tokio::time::interval(WATCHED_CHANGE_INTERVAL);
     changes.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -115,18 +141,23 @@ async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
         let (event, may_change) = tokio::select! {
             biased;
             _ = changes.tick() => (None, true),
-            () = written.notified() => (None, false),
+            () = outdated.notified() => (None, false),
             event = watch.next_with_time() => (Some(event), false),
         };
         if matches!(event, Some(Err(_))) && watch.exchange.fatal.is_none() {
             sleep(WATCHED_WAIT_MIN).await;
             continue;
         }
+        if let Some(Ok((WatchEvent::Key { key, .. }, _))) = &event {
+            pool.cache.forget_result(&(name.clone(), key.clone()));
+        }
         let (mut all, now) = (pool.cache.watched.lock(), pool.age(Instant::now()));
         let Some(keyspace) = all.get_mut(&name) else { return };
         match event {
             None => keyspace.update_watch(&mut watch, may_change, now),
-            Some(Ok((WatchEvent::Key { key, get }, asked_at))) => keyspace.fill(&key, &get, asked_at, now),
+            Some(Ok((WatchEvent::Key { key, get }, asked_at))) => {
+                keyspace.change(&key, |entry, space| entry.on_event(ReadResult { get: &get, asked_at, now }, space));
+            }
             Some(Ok((WatchEvent::Current { .. }, time))) => keyspace.current = time,
             Some(Err(_)) => keyspace.entries.clear(),
         }
@@ -138,7 +169,7 @@ async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
 }
 
 impl WatchedKeyspace {
-    /// Makes the watch read again each key that this client has written. If `may_change` is true, also updates the set
+    /// Makes the watch read again each key that is outdated. If `may_change` is true, also updates the set
     /// of watched keys: adds newly requested keys and removes unused ones.
     fn update_watch(&mut self, watch: &mut Watch, may_change: bool, now: Duration) {
         self.entries.retain(|key, entry| {
@@ -147,14 +178,14 @@ impl WatchedKeyspace {
                 _ if is_unused => {
                     watch.remove(key);
                     self.changed_at = now;
-                    (self.key_bytes, self.value_bytes) = (self.key_bytes - key.len(), self.value_bytes - entry.clear());
+                    (self.key_bytes, self.value_bytes) = (self.key_bytes - key.len(), self.value_bytes - entry.bytes());
                     return false;
                 }
                 EntryStage::New if may_change => {
                     watch.add(key);
                     self.changed_at = now;
                 }
-                EntryStage::Written => watch.repeat(key),
+                EntryStage::Outdated => watch.repeat(key),
                 EntryStage::New | EntryStage::Watched(_) => return true,
             }
             entry.stage = EntryStage::Watched(now);
@@ -168,24 +199,16 @@ impl WatchedKeyspace {
         watch.set_wait((least / 3).min(now - self.changed_at + WATCHED_CHANGE_INTERVAL));
     }
 
-    fn fill(&mut self, key: &Bytes, get: &Get, asked_at: Duration, now: Duration) {
-        let Some(entry) = self.entries.get_mut(key) else { return };
-        self.value_bytes -= entry.clear();
-        let is_valid = matches!(entry.stage, EntryStage::Watched(since) if since <= asked_at);
-        if is_valid && self.value_bytes + bytes_of(get) <= WATCHED_VALUES_BYTES_MAX {
-            self.value_bytes += bytes_of(get);
-            entry.state = Some((compact(get), asked_at, expiry_of(get, now, SystemTime::now())));
+    /// Applies `change` to the entry of `key`, if there is one. It also gets the number of bytes that the entry may
+    /// hold.
+    fn change<T>(&mut self, key: &Bytes, change: impl FnOnce(&mut WatchedEntry, usize) -> T) -> Option<T> {
+        let entry = self.entries.get_mut(key)?;
+        let others = self.value_bytes - entry.bytes();
+        let result = change(entry, WATCHED_VALUES_BYTES_MAX - others);
+        self.value_bytes = others + entry.bytes();
+        if entry.stage == EntryStage::Outdated {
+            self.outdated.notify_one();
         }
+        Some(result)
     }
-}
-
-impl WatchedEntry {
-    /// Drops the cached result and returns its size in bytes.
-    fn clear(&mut self) -> usize {
-        self.state.take().map_or(0, |(get, ..)| bytes_of(&get))
-    }
-}
-
-fn bytes_of(get: &Get) -> usize {
-    get.context.as_bytes().len() + get.values.iter().map(Bytes::len).sum::<usize>()
 }

@@ -18,6 +18,7 @@ use rondo_protocol::wire::reply::Refusal;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use super::epoch_survey::survey;
 use super::memory::{Permits, ValueMemory};
 use super::requests::{self, EndedRequest};
 use crate::client::{Client, wrong_kind};
@@ -131,8 +132,17 @@ impl Exchange {
         }
     }
 
-    /// Returns the error that explains why the watch or feed gets no usable replies from `node`.
-    pub(crate) fn error_at(&self, node: NodeId) -> Error {
+    /// Asks all members for their topology, and returns the latest epoch if most of them answer.
+    pub(crate) fn survey(&self) -> impl Future<Output = Option<u64>> + Send + use<> {
+        survey(Arc::clone(self.client.pool()))
+    }
+
+    /// Returns the error that explains why the watch or feed gets no usable replies from `node`. If members keep
+    /// refusing the epoch, it also checks in the background whether the cluster is back at an earlier one.
+    pub(crate) fn on_stalled(&self, node: NodeId) -> Error {
+        if self.errors.values().any(|error| matches!(error, Error::Refused { refusal: Refusal::EpochTooOld, .. })) {
+            tokio::spawn(self.survey());
+        }
         // Without a recorded I/O error, the watch's state machine must have rejected the node's reply. It does that
         // only if the node's clock is behind.
         self.errors.get(&node).cloned().unwrap_or(Error::Refused { refusal: Refusal::ClockSkew, retry_after: None })

@@ -110,6 +110,10 @@ impl Watches {
         }
     }
 
+    pub(crate) fn limit_tail(&mut self, writes: usize) {
+        self.tail.limit(writes);
+    }
+
     /// The number of requests in progress, and their memory in bytes.
     pub(crate) fn usage(&self) -> (usize, usize) {
         (self.requests.len(), self.bytes)

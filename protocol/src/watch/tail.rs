@@ -18,6 +18,7 @@ pub(super) struct Tail {
     /// The number of writes that have been evicted from `tokens` since this buffer was last reset.
     dropped: u64,
     tokens: VecDeque<Token>,
+    writes_max: usize,
 }
 
 impl Tail {
@@ -26,17 +27,23 @@ impl Tail {
     pub(super) fn new(salt: u64) -> Tail {
         // Generations count up from this value, and must not repeat after a restart. Hash the salt, because the salts
         // of two process starts may be close together.
-        Tail { generation: xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes()), dropped: 0, tokens: VecDeque::new() }
+        let generation = xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes());
+        Tail { generation, dropped: 0, tokens: VecDeque::new(), writes_max: WATCH_TAIL_WRITES_MAX }
+    }
+
+    /// Keeps at most this many writes, but always the latest one.
+    pub(super) fn limit(&mut self, writes: usize) {
+        self.writes_max = writes.clamp(1, self.writes_max);
     }
 
     /// Discards the buffered writes, frees their memory, and starts a new generation, which invalidates all earlier
     /// positions.
     pub(super) fn reset(&mut self) {
-        *self = Tail { generation: self.generation.wrapping_add(1), dropped: 0, tokens: VecDeque::new() };
+        (self.generation, self.dropped, self.tokens) = (self.generation.wrapping_add(1), 0, VecDeque::new());
     }
 
     pub(super) fn push(&mut self, token: Token) {
-        if self.tokens.len() == WATCH_TAIL_WRITES_MAX {
+        if self.writes_max <= self.tokens.len() {
             self.tokens.pop_front();
             self.dropped += 1;
         }
@@ -55,6 +62,7 @@ impl Tail {
         let (generation, writes) = position.split_first_chunk()?;
         let (generation, writes) = (u64::from_le_bytes(*generation), u64::from_le_bytes(writes.try_into().ok()?));
         let skipped = match generation == self.generation {
+            true if writes < self.dropped && is_planted(Planted::TailGapIgnored) => 0,
             true => usize::try_from(writes.checked_sub(self.dropped)?).ok()?,
             false if is_planted(Planted::TailOutlivesRestart) => self.tokens.len(),
             false => return None,

@@ -365,6 +365,11 @@ impl Shard {
         self.appends.get_or_insert_default();
     }
 
+    /// See [`ShardCore::limit_tails`].
+    pub fn limit_tails(&mut self, writes: usize) {
+        self.core.limit_tails(writes);
+    }
+
     /// Returns the objects appended since the last call.
     pub fn take_appends(&mut self) -> Vec<(ObjectKey, EncodedObject)> {
         self.appends.as_mut().map(core::mem::take).unwrap_or_default()

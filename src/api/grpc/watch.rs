@@ -66,6 +66,7 @@ fn encode(update: Update) -> Bytes {
             expires_at_ms: get.expires_at.map_or(0, unix_millis_of),
         }),
         Update::Reset => Event::ResetBegun(true),
+        Update::Listing(cursor) => Event::Listing(WatchProgress { cursor: cursor.to_string() }),
         Update::Loaded(cursor) => Event::Loaded(WatchProgress { cursor: cursor.to_string() }),
         Update::Progress(cursor) => {
             Event::Progress(WatchProgress { cursor: cursor.map(|cursor| cursor.to_string()).unwrap_or_default() })

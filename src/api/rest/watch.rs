@@ -148,7 +148,9 @@ fn encode(update: Update) -> Bytes {
             data["key"] = text_or_base64(&key);
             ("key", None, data)
         }
-        Update::Reset => ("reset", None, json!({})),
+        // The empty id makes an `EventSource` forget its cursor, which may be one within an earlier listing.
+        Update::Reset => return Bytes::from_static(b"event: reset\nid:\ndata: {}\n\n"),
+        Update::Listing(cursor) => ("listing", Some(cursor), json!({})),
         Update::Loaded(cursor) => ("loaded", Some(cursor), json!({})),
         Update::Progress(cursor) => ("progress", cursor, json!({})),
         Update::Stalled(problem) => ("stalled", None, problem.to_json()),

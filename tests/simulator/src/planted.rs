@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 92] = [
+    pub const ALL: [Bug; 97] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -114,6 +114,11 @@ impl Bug {
         Bug::Protocol(ProtocolBug::CursorForgetsAbsent),
         Bug::Protocol(ProtocolBug::NoReset),
         Bug::Protocol(ProtocolBug::WatermarkNotDurable),
+        Bug::Protocol(ProtocolBug::FeedCountsMembers),
+        Bug::Protocol(ProtocolBug::ListingCursorBeforeEvents),
+        Bug::Protocol(ProtocolBug::RestoreUnnoticed),
+        Bug::Protocol(ProtocolBug::TailGapIgnored),
+        Bug::Protocol(ProtocolBug::FeedTailGapIgnored),
         Bug::Protocol(ProtocolBug::NoHedge),
         Bug::Protocol(ProtocolBug::NewEpochFailsPut),
         Bug::Protocol(ProtocolBug::NoFlowControl),
@@ -378,6 +383,16 @@ impl Bug {
                 (profile.workload.writes, profile.workload.lww) = (Permille(1000), Permille(1000));
             }
             Bug::Protocol(ProtocolBug::CursorBeforeEvents) => profile.follow_rare_writes([(FaultKind::Partition, 1)]),
+            // Listings of several pages, of keys that are never deleted.
+            Bug::Protocol(ProtocolBug::ListingCursorBeforeEvents) => {
+                profile.follow_rare_writes([(FaultKind::Stall, 1)]);
+                profile.shards.fill(1);
+                (profile.workload.keys, profile.workload.pause, profile.workload.operations) = (40, MILLI * 900, 250);
+                (profile.workload.writes, profile.workload.lww) = (Permille(1000), Permille(1000));
+                (profile.workload.deletes, profile.workload.brief) = (Permille(0), Permille(0));
+                (profile.workload.default_level, profile.workload.sloppy) = (Permille(1000), Permille(0));
+                (profile.workload.value_bytes_max, profile.registers.operations) = (32, 0);
+            }
             Bug::Protocol(ProtocolBug::NoReset) => {
                 profile.follow_rare_writes([(FaultKind::Stall, 1)]);
                 (profile.sweep_interval, profile.workload.deletes) = (MILLI * 50, Permille(500));
@@ -419,6 +434,10 @@ impl Bug {
             Bug::Protocol(ProtocolBug::FillNeverNotifies) => story!("a_feed_gets_keys_that_came_in_bulk"),
             Bug::Protocol(ProtocolBug::CursorForgetsAbsent) => story!("a_cursor_remembers_members_that_are_behind"),
             Bug::Protocol(ProtocolBug::WatermarkNotDurable) => story!("a_cursor_survives_clocks_that_are_set_back"),
+            Bug::Protocol(ProtocolBug::FeedCountsMembers) => story!("a_feed_lists_and_follows_while_a_rack_is_down"),
+            Bug::Protocol(ProtocolBug::RestoreUnnoticed) => story!("a_feed_lists_again_after_a_restore"),
+            Bug::Protocol(ProtocolBug::TailGapIgnored) => story!("a_watch_falls_out_of_the_buffer_of_writes"),
+            Bug::Protocol(ProtocolBug::FeedTailGapIgnored) => story!("a_feed_falls_out_of_the_buffer_of_writes"),
             Bug::Protocol(ProtocolBug::GoneAtFirstSweep) => story!("one_sweep_forgets_no_delete"),
             Bug::Protocol(ProtocolBug::HintsHoldUpNoSweep) => {
                 story!("nothing_deleted_goes_while_somebody_keeps_a_hint")
@@ -482,6 +501,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::MissedChangeForgotten) => violation.checker == "in_sync",
             Bug::Protocol(
                 ProtocolBug::TailOutlivesRestart
+                | ProtocolBug::TailGapIgnored
                 | ProtocolBug::GetAnywhere
                 | ProtocolBug::NoWriteBack
                 | ProtocolBug::WriteBackCountsReads
@@ -494,6 +514,10 @@ impl Bug {
                 | ProtocolBug::CursorBeforeEvents
                 | ProtocolBug::CursorForgetsAbsent
                 | ProtocolBug::WatermarkNotDurable
+                | ProtocolBug::FeedCountsMembers
+                | ProtocolBug::ListingCursorBeforeEvents
+                | ProtocolBug::RestoreUnnoticed
+                | ProtocolBug::FeedTailGapIgnored
                 | ProtocolBug::NoReset,
             ) => violation.checker == "feed",
             Bug::Protocol(_) | Bug::Storage(_) => true,

@@ -153,6 +153,7 @@ impl Scenario {
                 self.profile.racks = nodes;
             }
             ["status"] => self.profile.checks_status = true,
+            ["racks", count] => self.profile.racks = fault::number(count)?,
             ["cold"] => self.profile.is_cold = true,
             ["joining", count] => self.profile.joining = fault::number(count)?,
             ["shards", count] => self.profile.shards.fill(fault::number(count)?),

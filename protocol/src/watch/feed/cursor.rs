@@ -1,5 +1,5 @@
 //! The cursor from which a change feed resumes. For each member it holds a watermark: the time up to which that
-//! member's changes have been delivered. Its binary encoding takes at most 145 bytes.
+//! member's changes have been delivered. Its binary encoding takes at most 161 bytes.
 
 use core::fmt;
 use core::str::FromStr;
@@ -8,21 +8,25 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{FeedSelection, Watermark};
 use crate::causality::Hlc;
-use crate::encoding::{Field, fields, read_body};
+use crate::encoding::{DecodeError, Field, Reader, read_body};
 use crate::limits::{FEED_CURSOR_BEHIND_MAX, FEED_OVERLAP};
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
+use crate::ring::Token;
 
 const VERSION: u8 = 1;
+/// The version of a cursor within a listing. Clients that cannot continue a listing must refuse such a cursor.
+const VERSION_LISTING: u8 = 2;
+/// Marks the entry of `behind` that holds the latest watermark. Other clients ignore it, because it names no member.
+const LATEST: NodeId = NodeId(u32::MAX);
 const CHECKSUM_BYTES: usize = 4;
 /// The maximum length of a feed cursor's text form, in hexadecimal digits.
-const DIGITS_MAX: usize = 2 * (45 + 12 * FEED_CURSOR_BEHIND_MAX + CHECKSUM_BYTES);
+const DIGITS_MAX: usize = 2 * (45 + 12 * FEED_CURSOR_BEHIND_MAX + size_of::<Token>() + CHECKSUM_BYTES);
 
-/// The position at which a change feed resumes. Its text form is opaque and at most 290 characters long. Holding a
+/// The position at which a change feed resumes. Its text form is opaque and at most 322 characters long. Holding a
 /// cursor grants no access rights.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedCursor {
-    version: u8,
     cluster_id: u64,
     /// The hash of the [`FeedSelection`], the set of keys that the feed covers.
     selection: u64,
@@ -31,9 +35,9 @@ pub struct FeedCursor {
     /// their own times.
     time: Hlc,
     behind: Vec<(NodeId, Hlc)>,
+    /// Within a listing, the token at which it continues.
+    pub(super) listed: Option<Token>,
 }
-
-fields!(FeedCursor: version, cluster_id, selection, floor, time, behind);
 
 /// Why a cursor cannot be used. A retry does not help.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -58,18 +62,24 @@ impl FeedCursor {
     /// To stay small, the cursor stores one shared time for most members. A few members that are far behind get their
     /// own entries. Otherwise one unreachable member would hold the shared time back, and all others would resend their
     /// changes when the feed resumes.
+    ///
+    /// These times are the earliest of several shards, so they may precede changes that were delivered. The `latest`
+    /// watermark follows them, which lets its shard notice if a restore has undone them.
     pub(super) fn new(
         (cluster_id, selection): (u64, &FeedSelection),
         floor: Watermark,
         mut times: Vec<(NodeId, Hlc)>,
+        latest: Option<Hlc>,
     ) -> FeedCursor {
         times.sort_by_key(|(_, time)| *time);
         let newest = times.last().map_or(floor.time, |(_, time)| *time);
         let is_behind = |(_, time): &&(NodeId, Hlc)| time.plus(FEED_OVERLAP) < newest;
-        let behind = times.iter().take(FEED_CURSOR_BEHIND_MAX).take_while(is_behind).count();
+        let behind_max = FEED_CURSOR_BEHIND_MAX - usize::from(latest.is_some());
+        let behind = times.iter().take(behind_max).take_while(is_behind).count();
         let time = times.get(behind).map_or(newest, |(_, time)| *time);
         times.truncate(if is_planted(Planted::CursorForgetsAbsent) { 0 } else { behind });
-        FeedCursor { version: VERSION, cluster_id, selection: hash_of(selection), floor, time, behind: times }
+        times.extend(latest.map(|latest| (LATEST, latest)));
+        FeedCursor { cluster_id, selection: hash_of(selection), floor, time, behind: times, listed: None }
     }
 
     pub(super) fn check(&self, cluster_id: u64, selection: &FeedSelection) -> Result<(), CursorError> {
@@ -82,6 +92,32 @@ impl FeedCursor {
     pub(super) fn watermark_of(&self, node: NodeId) -> Watermark {
         let time = self.behind.iter().find(|(behind, _)| *behind == node).map_or(self.time, |(_, time)| *time);
         Watermark { epoch: self.floor.epoch, time }
+    }
+
+    pub(super) fn latest(&self) -> Option<Hlc> {
+        self.behind.iter().find(|(node, _)| *node == LATEST).map(|(_, time)| *time)
+    }
+}
+
+impl Field for FeedCursor {
+    fn append(&self, out: &mut Vec<u8>) {
+        out.push(if self.listed.is_some() { VERSION_LISTING } else { VERSION });
+        [self.cluster_id, self.selection].append(out);
+        (self.floor, self.time).append(out);
+        self.behind.append(out);
+        self.listed.iter().for_each(|listed| listed.append(out));
+    }
+
+    fn read(reader: &mut Reader, what: &'static str) -> Result<FeedCursor, DecodeError> {
+        let version: u8 = reader.read(what)?;
+        let [cluster_id, selection]: [u64; 2] = reader.read(what)?;
+        let ((floor, time), behind) = (reader.read(what)?, reader.read(what)?);
+        let listed = match version {
+            VERSION => None,
+            VERSION_LISTING => Some(reader.read(what)?),
+            found => return Err(DecodeError::BadValue { what, found: found.into() }),
+        };
+        Ok(FeedCursor { cluster_id, selection, floor, time, behind, listed })
     }
 }
 
@@ -117,8 +153,7 @@ impl FromStr for FeedCursor {
             .split_last_chunk::<CHECKSUM_BYTES>()
             .filter(|(body, checksum)| checksum_of(body) == **checksum)
             .ok_or(CursorError::Damaged)?;
-        let cursor = read_body::<FeedCursor>(body.to_vec().into(), "cursor").ok();
-        cursor.filter(|cursor| cursor.version == VERSION).ok_or(CursorError::Damaged)
+        read_body(body.to_vec().into(), "cursor").map_err(|_| CursorError::Damaged)
     }
 }
 
@@ -134,7 +169,7 @@ mod tests {
     /// Member `n` has the watermark `10 * n` seconds.
     fn cursor_of(members: u32) -> FeedCursor {
         let times = (0..members).map(|number| (NodeId(number), Hlc::from_millis(10_000 * u64::from(number))));
-        FeedCursor::new((7, &selection("a")), Watermark { epoch: 3, time: Hlc(1) }, times.collect())
+        FeedCursor::new((7, &selection("a")), Watermark { epoch: 3, time: Hlc(1) }, times.collect(), None)
     }
 
     #[test]
@@ -147,6 +182,17 @@ mod tests {
                 assert_eq!(cursor.watermark_of(NodeId(number)), Watermark { epoch: 3, time: expected });
             }
         }
+    }
+
+    #[test]
+    fn the_longest_cursor_keeps_its_listing_and_its_latest_watermark() {
+        let times = (0..20).map(|number| (NodeId(number), Hlc::from_millis(10_000 * u64::from(number))));
+        let mut cursor = FeedCursor::new((7, &selection("a")), Watermark::default(), times.collect(), Some(Hlc(9)));
+        assert_eq!((&cursor.to_string()[..2], cursor.to_string().len()), ("01", 290), "other clients read it");
+        cursor.listed = Some(Token(5));
+        let text = cursor.to_string();
+        assert_eq!((text.len(), cursor.latest()), (DIGITS_MAX, Some(Hlc(9))));
+        assert_eq!(text.parse(), Ok(cursor));
     }
 
     #[test]

@@ -6,14 +6,18 @@
 //!                                ╰──────────────Reset: a shard reports `Expired`────┴────────────────────╯  ╰──with a cursor
 //! ```
 //! A feed without a cursor first asks each shard for a start time (its watermark). It then lists the existing keys, and
-//! from then on follows the changes. A feed with a cursor follows the changes right away. If a shard reports that the
-//! cursor has expired, the feed starts over. `Reset` and `Loaded` are the events that the consumer receives.
+//! from then on follows the changes. A feed with a cursor follows the changes right away, and continues the listing if
+//! the cursor was taken within one. If a shard reports that the cursor has expired, the feed starts over. `Reset` and
+//! `Loaded` are the events that the consumer receives.
 //!
 //! The client polls every shard of every member for changes; the `stream` module tracks one such sequence of requests.
 //! A second stream per shard runs while the existing keys are listed. The `reads` module fetches the state of each
 //! reported key. [`Following`] describes the contract with the code that sends the requests.
 
 mod reads;
+mod replica_sets;
+mod reply_sizes;
+mod requests;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -22,19 +26,22 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{CursorError, FeedCursor, FeedFilter, FeedResume, FeedSelection, FeedStart, FeedStatus, Watermark};
-use crate::limits::{FEED_PROGRESS_INTERVAL, FEED_REPLY_BYTES_MAX, FEED_REPLY_BYTES_MIN, WATCH_RETRY_AFTER};
+use super::downtimes::is_signed_by;
+use super::{CursorError, FeedCursor, FeedSelection, FeedStatus, Watermark};
+use crate::causality::Hlc;
+use crate::limits::FEED_PROGRESS_INTERVAL;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ObjectKey, Ring};
+use crate::ring::{ObjectKey, Ring, Token};
 use crate::watch::following::{Failures, retry_at};
 use crate::watch::{
-    ChangesFilter, ChangesQuery, ChangesReply, FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId,
-    Following, Notification, WatchedAnswer,
+    ChangesReply, FollowerFailure, FollowerRequest, FollowerRequestId, Following, Notification, WatchedAnswer,
 };
 use crate::wire::DataAnswer;
 use reads::Reads;
+use replica_sets::ReplicaSets;
+use reply_sizes::is_failing;
 use stream::{FeedStream, StreamId};
 
 /// The client-side state machine of a change feed. It follows the changes of all keys in a [`FeedSelection`].
@@ -51,7 +58,14 @@ pub struct FeedFollower {
     /// The cursor at which the feed resumes, if any. The first call of [`FeedFollower::route`] uses it.
     resume: Option<FeedCursor>,
     routed: Routed,
+    replica_sets: ReplicaSets,
     floor: Watermark,
+    /// The latest watermark that any shard has sent.
+    latest: Option<Hlc>,
+    /// The latest watermark of the cursor, and the stream of its shard, until that shard has confirmed it.
+    unconfirmed: Option<(StreamId, Hlc)>,
+    /// The token before which the listing in progress is complete.
+    listed: Token,
     streams: BTreeMap<StreamId, FeedStream>,
     reads: Reads,
     last_id: FollowerRequestId,
@@ -107,7 +121,8 @@ struct Routed {
 pub enum RouteError {
     /// The cursor to resume from belongs to another cluster or another selection of keys, so the feed cannot continue.
     Cursor(CursorError),
-    /// The topology is older than the feed's cursor. Retry with a newer topology.
+    /// The topology is older than the feed's cursor. Retry with a newer topology, or call
+    /// [`FeedFollower::start_over`] if the cluster has none.
     Outdated,
 }
 
@@ -117,6 +132,8 @@ pub enum FeedFollowerEvent {
     Key { key: ObjectKey, answer: DataAnswer },
     /// A listing of all existing keys begins.
     Reset,
+    /// A resume point within a listing. A feed that restarts from the cursor continues the listing, without a `Reset`.
+    Listing(FeedCursor),
     /// The listing of existing keys is complete. A key exists only if the feed has reported it since the last `Reset`
     /// event.
     Loaded(FeedCursor),
@@ -131,8 +148,8 @@ pub enum FeedFollowerEvent {
 }
 
 impl FeedFollower {
-    /// Creates a feed follower that uses about `memory_bytes` of memory, or 40 KiB for each shard of the cluster if
-    /// that is more. Call [`FeedFollower::route`] next.
+    /// Creates a feed follower that uses about `memory_bytes` of memory, and 1 KiB for each shard of the cluster. Call
+    /// [`FeedFollower::route`] next.
     pub fn new(
         selection: FeedSelection,
         beginning: FeedBeginning,
@@ -142,6 +159,7 @@ impl FeedFollower {
         let (stage, resume) = match beginning {
             FeedBeginning::Listing => (FeedStage::Starting { lists: true }, None),
             FeedBeginning::Now => (FeedStage::Starting { lists: false }, None),
+            FeedBeginning::Cursor(cursor) if cursor.listed.is_some() => (FeedStage::Listing, Some(cursor)),
             FeedBeginning::Cursor(cursor) => (FeedStage::Following, Some(cursor)),
         };
         FeedFollower {
@@ -151,8 +169,12 @@ impl FeedFollower {
             memory_bytes,
             stage,
             floor: resume.as_ref().map(|cursor| cursor.floor).unwrap_or_default(),
+            latest: resume.as_ref().and_then(FeedCursor::latest),
+            unconfirmed: None,
+            listed: resume.as_ref().and_then(|cursor| cursor.listed).unwrap_or_default(),
             resume,
             routed: Routed::default(),
+            replica_sets: ReplicaSets::default(),
             streams: BTreeMap::new(),
             reads: Reads::new(memory_bytes / 2),
             last_id: FollowerRequestId::default(),
@@ -200,6 +222,14 @@ impl FeedFollower {
                 }
             }
         }
+        if !is_same_ring {
+            self.replica_sets = ReplicaSets::new(ring, routed.copies, self.selection.tokens);
+        }
+        let unconfirmed = resume.and_then(|cursor| cursor.latest()).or(self.unconfirmed.map(|(_, latest)| latest));
+        self.unconfirmed = unconfirmed.and_then(|latest| {
+            let issuer = self.streams.keys().find(|id| !id.is_listing && is_signed_by(latest, id.to))?;
+            Some((*issuer, latest))
+        });
         // Cancel the pending key reads. Each one goes to the node that reported the change, and that node may not be a
         // replica of the key in the new topology.
         self.reads.cancel();
@@ -207,6 +237,14 @@ impl FeedFollower {
             self.events.push_back(FeedFollowerEvent::Reset);
         }
         Ok(())
+    }
+
+    /// Forgets the cursor and the topology, because the cluster was restored to an earlier epoch. The feed lists all
+    /// keys again after the next [`FeedFollower::route`].
+    pub fn start_over(&mut self) {
+        self.forget_progress();
+        self.streams.clear();
+        (self.resume, self.routed, self.floor) = Default::default();
     }
 
     /// Returns the next event.
@@ -224,16 +262,9 @@ impl FeedFollower {
             return None;
         }
         (self.has_advanced, self.next_progress_at) = (false, now + FEED_PROGRESS_INTERVAL);
-        let mut times: Vec<Option<Instant>> = self.per_node(false, |stream| stream.caught_up).into_values().collect();
-        times.sort_unstable();
-        self.current = self.current.max(times.get(self.tolerated()).copied().flatten());
+        let caught_up = self.per_node(false, |stream| stream.caught_up);
+        self.current = self.current.max(self.replica_sets.reached(&caught_up).flatten());
         Some(FeedFollowerEvent::Progress { cursor: self.cursor(), current: self.current })
-    }
-
-    /// The number of members that may fail without stalling the feed. Any majority of a key's replicas then still
-    /// includes a working member, which reports the key's changes.
-    fn tolerated(&self) -> usize {
-        usize::from(self.routed.copies / 2)
     }
 
     /// Evaluates `value` for the feed's request stream to each shard, and returns the minimum per node. If `is_listing`
@@ -250,30 +281,33 @@ impl FeedFollower {
     }
 
     /// True if the feed can proceed without waiting for more shards. The request stream to each shard must either
-    /// satisfy `is_done` or be failing. The unfinished streams may belong to at most `tolerated()` members.
+    /// satisfy `is_done` or be failing. The unfinished streams may belong to at most N/2 replicas of any key.
     fn have_enough(&self, is_listing: bool, is_done: impl Fn(&FeedStream) -> bool) -> bool {
         let mut open = self.streams.iter().filter(|(id, stream)| id.is_listing == is_listing && !is_done(stream));
-        open.all(|(id, stream)| stream.failures.or(self.reads.failures_of(*id)).is_some())
-            && self.per_node(is_listing, &is_done).into_values().filter(|is_done| !is_done).count() <= self.tolerated()
+        open.all(|(id, stream)| is_failing(*id, stream, &self.reads))
+            && self.replica_sets.reached(&self.per_node(is_listing, &is_done)) == Some(true)
     }
 
+    /// A listing that has resumed from a cursor must not end before the shards could refuse that cursor.
     fn is_listed(&self) -> bool {
         self.have_enough(true, |stream| stream.done.is_end)
+            && self.have_enough(false, FeedStream::has_replied)
+            && !self.awaits_confirmation()
+    }
+
+    fn awaits_confirmation(&self) -> bool {
+        self.unconfirmed.and_then(|(id, _)| self.streams.get(&id)).is_some_and(|stream| stream.failures.is_none())
     }
 
     fn progress_time(&self) -> Option<Instant> {
-        (self.has_advanced && self.stage == FeedStage::Following).then_some(self.next_progress_at)
+        let is_due = self.has_advanced && self.stage == FeedStage::Following && !self.awaits_confirmation();
+        is_due.then_some(self.next_progress_at)
     }
 
     fn cursor(&self) -> FeedCursor {
         let times = self.per_node(false, |stream| stream.done.watermark.unwrap_or(self.floor).time);
-        FeedCursor::new((self.routed.cluster_id, &self.selection), self.floor, times.into_iter().collect())
-    }
-
-    /// Returns the size limit, in bytes, for one reply from a shard to this feed. Half of the feed's memory budget must
-    /// hold two replies per request stream. The result is clamped to a fixed minimum and maximum.
-    fn reply_bytes(&self) -> usize {
-        (self.memory_bytes / 4 / self.streams.len().max(1)).clamp(FEED_REPLY_BYTES_MIN, FEED_REPLY_BYTES_MAX)
+        let latest = self.unconfirmed.map(|(_, latest)| latest).or(self.latest);
+        FeedCursor::new((self.routed.cluster_id, &self.selection), self.floor, times.into_iter().collect(), latest)
     }
 
     /// Ends the feed's startup stage once enough shards have replied with a start time. Each shard delivers the changes
@@ -299,17 +333,26 @@ impl FeedFollower {
     fn reset(&mut self) {
         self.streams.retain(|id, _| !id.is_listing);
         self.streams.values_mut().for_each(|stream| *stream = FeedStream::new(stream.shards, None));
+        self.forget_progress();
+        self.events.push_back(FeedFollowerEvent::Reset);
+    }
+
+    fn forget_progress(&mut self) {
         self.reads.cancel();
         self.reads.forget_states();
-        (self.stage, self.current) = (FeedStage::Starting { lists: true }, None);
-        self.events.push_back(FeedFollowerEvent::Reset);
+        self.stage = FeedStage::Starting { lists: true };
+        (self.current, self.latest, self.unconfirmed, self.listed) = Default::default();
     }
 
     /// Advances the feed's position on one shard past the fully processed replies. A reply is fully processed once
     /// every key in it has been read. Also updates `floor`, the time up to which all shards have delivered their
     /// changes.
     fn advance(&mut self, id: StreamId) {
-        if !self.streams.get_mut(&id).is_some_and(FeedStream::advance) || id.is_listing {
+        let has_advanced = self.streams.get_mut(&id).is_some_and(FeedStream::advance);
+        if id.is_listing && (has_advanced || is_planted(Planted::ListingCursorBeforeEvents)) {
+            return self.advance_listing();
+        }
+        if !has_advanced {
             return;
         }
         self.has_advanced = true;
@@ -320,6 +363,18 @@ impl FeedFollower {
         if let Some(time) = times.min().flatten() {
             self.floor = Watermark { epoch, time };
         }
+    }
+
+    /// Emits a cursor if the listing is complete up to a later token. A listing of one page for each shard emits none.
+    fn advance_listing(&mut self) {
+        let is_hasty = is_planted(Planted::ListingCursorBeforeEvents);
+        let listed = self.per_node(true, |stream| if is_hasty { stream.ahead.listed } else { stream.done.listed });
+        let is_within = |token: &Token| self.listed < *token && *token < self.selection.tokens.last;
+        let Some(listed) = self.replica_sets.reached(&listed).filter(is_within) else { return };
+        self.listed = listed;
+        let mut cursor = self.cursor();
+        cursor.listed = Some(listed);
+        self.events.push_back(FeedFollowerEvent::Listing(cursor));
     }
 
     fn end_request(&mut self, id: FollowerRequestId) -> Option<(StreamId, Instant)> {
@@ -335,30 +390,8 @@ impl Following for FeedFollower {
     }
 
     fn take_requests(&mut self, now: Instant) -> Vec<FollowerRequest> {
-        let (mut requests, bytes_max) = (self.reads.take_due(&mut self.last_id, now), self.reply_bytes());
-        let is_starting = matches!(self.stage, FeedStage::Starting { .. });
-        for (id, stream) in &mut self.streams {
-            let is_ready = stream.is_ready(bytes_max) && retry_at(stream.failures) <= now;
-            let (start, wait) = match stream.ahead.watermark {
-                _ if !is_ready => continue,
-                _ if id.is_listing => (FeedStart::Listing, Duration::ZERO),
-                None => (FeedStart::Now, WATCH_RETRY_AFTER),
-                Some(_) if is_starting => continue,
-                // Use no long polling until the shard has answered once in this topology epoch. Without that answer,
-                // the feed's overall progress times (`current` and `floor`) cannot advance.
-                Some(watermark) => {
-                    let wait = if stream.is_answered { self.wait } else { Duration::ZERO };
-                    (FeedStart::After(FeedResume { watermark, floor: self.floor.time }), wait)
-                }
-            };
-            self.last_id.0 += 1;
-            stream.asked = Some((self.last_id, now));
-            let (selection, node, shard, shards) = (self.selection.clone(), id.to.node, id.to.shard.0, stream.shards);
-            let filter = FeedFilter { selection, node, shard, shards, bytes_max: bytes_max as u32, start };
-            let (epoch, position) = (self.routed.epoch, stream.ahead.position.clone());
-            let query = ChangesQuery { epoch, wait, position, filter: ChangesFilter::Feed(Box::new(filter)) };
-            requests.push(FollowerRequest { id: self.last_id, to: id.to, query: FollowerQuery::Changes(query) });
-        }
+        let mut requests = self.reads.take_due(&mut self.last_id, now);
+        self.add_polls(&mut requests, now);
         requests
     }
 
@@ -376,8 +409,17 @@ impl Following for FeedFollower {
             FeedStatus::Partial | FeedStatus::Complete => {}
         }
         let Some(stream) = self.streams.get_mut(&id) else { return };
+        if self.unconfirmed.take_if(|(issuer, _)| *issuer == id).is_some() {
+            stream.failures = None;
+            return;
+        }
+        self.latest = self.latest.max(Some(progress.watermark).filter(|time| *time != Hlc(0)));
         let counts = !reply.is_moving && !matches!(self.stage, FeedStage::Starting { .. });
-        let batch = stream.add_reply(reply, progress, id.is_listing, counts.then_some(asked_at));
+        let listed = id.is_listing.then(|| {
+            let last = reply.notifications.last().and_then(|last| ObjectKey::new(&self.selection.keyspace, &last.key));
+            last.map(|key| key.token()).unwrap_or_default()
+        });
+        let batch = stream.add_reply(reply, progress, listed, counts.then_some(asked_at));
         for Notification { key, digest } in &reply.notifications {
             let Some(key) = ObjectKey::new(&self.selection.keyspace, key) else { continue };
             let (cost, digest) = (Notification::cost(key.key()), (!id.is_listing).then_some(*digest));
@@ -417,7 +459,7 @@ impl Following for FeedFollower {
             all.any(|failures| failures.is_down(self.patience, now))
         };
         let down: BTreeSet<NodeId> = self.streams.iter().filter(is_down).map(|(id, _)| id.to.node).collect();
-        if let Some(node) = down.into_iter().nth(self.tolerated()) {
+        if let Some(node) = self.replica_sets.blocking(|node| down.contains(&node)) {
             self.stalled_at = Some(now);
             self.events.push_back(FeedFollowerEvent::Stalled { node });
         }

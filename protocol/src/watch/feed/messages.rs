@@ -78,7 +78,8 @@ numbered! {
         /// The feed has caught up: it has all changes that the shard had stored when the request arrived. For a listing
         /// of existing keys, this status marks the last page.
         Complete = 2,
-        /// The feed's cursor is too old: tombstones may have been purged since, so deletes could be missed.
+        /// The feed must list the keys again: tombstones may have been purged since its cursor, or a restore has undone
+        /// changes that it has received.
         Expired = 3,
         /// The feed cannot continue, because its keyspace has been dropped and created again since the feed's resume
         /// point.

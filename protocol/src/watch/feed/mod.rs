@@ -31,11 +31,15 @@
 //!    in invariant 3 can skip objects older than the horizon.
 //! 5. The follower advances a watermark only when it has queued the events for all notifications before it.
 //! 6. A listing begins after each shard has a watermark, and runs concurrently with the changes. It is complete when,
-//!    for every key, a majority of the replicas has finished listing under the same ring.
+//!    for every key, a majority of the replicas has finished listing under the same ring. Shards list in the order of
+//!    tokens. So a listing can resume at the token up to which that holds, also under another ring.
+//! 7. A shard refuses a watermark as expired if it has issued it in a history that a restore has undone (`downtimes`).
+//!    A cursor holds the latest watermark of the feed, and a resumed feed shows it to the shard that has issued it.
 //!
 //! The simulator's checker `feed` detects violations of these invariants.
 
 mod cursor;
+mod downtimes;
 mod follower;
 mod messages;
 pub(crate) mod scan;

@@ -69,10 +69,9 @@ pub(super) fn begin(
     cx: &mut Context<'_>,
 ) {
     let swept = cx.state.view.sweeps.swept.time;
+    let is_swept = |floor| swept != Hlc(0) && floor < swept.plus(FEED_OVERLAP) && !is_planted(Planted::NoReset);
     if let FeedStart::After(resume) = request.query.filter.start
-        && swept != Hlc(0)
-        && resume.floor < swept.plus(FEED_OVERLAP)
-        && !is_planted(Planted::NoReset)
+        && (is_swept(resume.floor) || serve::is_undone(resume.watermark.time, cx.state))
     {
         return serve::reject(&request, FeedStatus::Expired, cx);
     }

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::downtimes::{is_signed_by, signed};
 use super::scan::{self, ScanPosition};
 use super::tail::{FeedTail, TailPosition};
 use super::timeline::{SavedTimeline, Timeline};
@@ -33,6 +34,7 @@ use crate::limits::{
     FEED_LAG_KEPT, FEED_PREFIX_LENGTHS_MAX, FEED_REPLY_BYTES_MAX, FEED_WAITING_BYTES_MAX, FEED_WATERMARK_STALE_AFTER,
     WATCH_REQUEST_OVERHEAD_BYTES, WATCH_TAIL_KEPT,
 };
+use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
@@ -111,6 +113,10 @@ impl Feeds {
             scans: 0,
             lag: None,
         }
+    }
+
+    pub(crate) fn limit_tail(&mut self, writes: usize) {
+        self.tail.limit(writes);
     }
 
     /// The number of requests in progress.
@@ -275,7 +281,23 @@ fn lacks_bound(cx: &Context<'_>) -> bool {
 /// then is already in the log. Returns 0 if this node's clock cannot be trusted.
 pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
     cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
-    if cx.state.clock_skew.is_ours_off(cx.now) { Hlc(0) } else { cx.now.wall.min(durable_bound(cx)) }
+    if cx.state.clock_skew.is_ours_off(cx.now) {
+        return Hlc(0);
+    }
+    let watermark = signed(cx.now.wall.min(durable_bound(cx)), own_shard(cx.state));
+    cx.state.feeds.timeline.downtimes.on_issued(watermark);
+    watermark
+}
+
+/// True if this shard has issued `watermark`, and its data directory has since been replaced with an older copy.
+pub(super) fn is_undone(watermark: Hlc, state: &CoreState) -> bool {
+    is_signed_by(watermark, own_shard(state))
+        && state.feeds.timeline.downtimes.contains(watermark)
+        && !is_planted(Planted::RestoreUnnoticed)
+}
+
+fn own_shard(state: &CoreState) -> PeerShard {
+    PeerShard { node: state.view.me, shard: state.index }
 }
 
 /// Replies to the waiting feed requests for which a matching key was just written. Called after each event that the

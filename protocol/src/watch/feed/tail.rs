@@ -13,6 +13,7 @@ pub(super) struct FeedTail {
     first: TailPosition,
     writes: VecDeque<(ObjectKey, u64)>,
     bytes: usize,
+    bytes_max: usize,
 }
 
 /// A position in a shard's buffer of recent writes. It is valid only while the buffer has the same `generation`. The
@@ -31,19 +32,25 @@ impl FeedTail {
     /// before a restart are invalid.
     pub(super) fn new(salt: u64) -> FeedTail {
         let generation = xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes());
-        FeedTail { first: TailPosition { generation, writes: 0 }, writes: VecDeque::new(), bytes: 0 }
+        let first = TailPosition { generation, writes: 0 };
+        FeedTail { first, writes: VecDeque::new(), bytes: 0, bytes_max: FEED_TAIL_BYTES_MAX }
+    }
+
+    /// Keeps at most this many writes, but always the latest one.
+    pub(super) fn limit(&mut self, writes: usize) {
+        self.bytes_max = self.bytes_max.min(writes.saturating_mul(FEED_TAIL_ENTRY_BYTES));
     }
 
     /// Discards the buffered writes, frees their memory, and starts a new generation, which invalidates all earlier
     /// positions.
     pub(super) fn reset(&mut self) {
         let first = TailPosition { generation: self.first.generation.wrapping_add(1), writes: 0 };
-        *self = FeedTail { first, writes: VecDeque::new(), bytes: 0 };
+        *self = FeedTail { first, writes: VecDeque::new(), bytes: 0, bytes_max: self.bytes_max };
     }
 
     pub(super) fn push(&mut self, key: &ObjectKey, digest: u64) {
         self.bytes += bytes_of(key);
-        while FEED_TAIL_BYTES_MAX < self.bytes
+        while self.bytes_max < self.bytes
             && let Some((oldest, _)) = self.writes.pop_front()
         {
             self.bytes -= bytes_of(&oldest);
@@ -61,6 +68,7 @@ impl FeedTail {
     /// invalid.
     pub(super) fn after(&self, position: TailPosition) -> Option<impl Iterator<Item = &(ObjectKey, u64)>> {
         let skipped = match position.generation == self.first.generation {
+            true if position.writes < self.first.writes && is_planted(Planted::FeedTailGapIgnored) => 0,
             true => usize::try_from(position.writes.checked_sub(self.first.writes)?).ok()?,
             false => is_planted(Planted::FeedTailOutlivesRestart).then_some(self.writes.len())?,
         };

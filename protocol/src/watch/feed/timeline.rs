@@ -15,6 +15,7 @@ use crate::ticket::Lsn;
 use crate::view::ClusterView;
 
 use super::Watermark;
+use super::downtimes::Downtimes;
 
 /// A placeholder for the shard's start time. It is replaced by the first wall clock reading that the shard receives.
 const AT_START: Hlc = Hlc(u64::MAX);
@@ -31,6 +32,7 @@ pub(crate) struct Timeline {
     filled: BTreeMap<VNode, Watermark>,
     /// For each keyspace, a lower bound for the topology epoch in which it was created; 0 if unknown.
     created: BTreeMap<String, u64>,
+    pub(super) downtimes: Downtimes,
     has_clock: bool,
 }
 
@@ -42,9 +44,10 @@ pub(crate) struct SavedTimeline {
     begun: Watermark,
     filled: Vec<(VNode, Watermark)>,
     created: Vec<(String, u64)>,
+    downtimes: Downtimes,
 }
 
-fields!(SavedTimeline: samples, begun, filled, created);
+fields!(SavedTimeline: samples, begun, filled, created, downtimes);
 
 impl Timeline {
     /// Creates the index from times to log positions at startup. `saved` holds the index from before the restart, if
@@ -62,8 +65,10 @@ impl Timeline {
             begun: start,
             filled: BTreeMap::new(),
             created: created.collect(),
+            downtimes: saved.as_ref().map(|(_, saved)| saved.downtimes.clone()).unwrap_or_default(),
             has_clock: false,
         };
+        timeline.downtimes.on_start(boot.hlc_bound, !boot.wounded.is_empty());
         let is_in_log = |saved: &SavedTimeline| saved.samples.iter().all(|(_, lsn)| *lsn <= boot.recovered);
         if let Some((_, saved)) = saved.filter(|(epoch, saved)| *epoch == view.epoch && is_in_log(saved)) {
             timeline.time = saved.samples.last().map_or(timeline.time, |(time, _)| timeline.time.max(*time));
@@ -80,6 +85,7 @@ impl Timeline {
             begun: self.begun,
             filled: self.filled.iter().map(|(vnode, filled)| (*vnode, *filled)).collect(),
             created: self.created.iter().map(|(name, epoch)| (name.clone(), *epoch)).collect(),
+            downtimes: self.downtimes.clone(),
         }
     }
 
@@ -98,6 +104,7 @@ impl Timeline {
         if !core::mem::replace(&mut self.has_clock, true) {
             let at_start = self.filled.values_mut().chain([&mut self.begun]).filter(|mark| mark.time == AT_START);
             at_start.for_each(|mark| mark.time = self.time);
+            self.downtimes.on_first_time(self.time);
         }
         self.samples.push((self.time, durable));
         if FEED_SAMPLES_MAX < self.samples.len() {
@@ -178,7 +185,8 @@ mod tests {
     fn timeline(until: u64) -> Timeline {
         let (samples, filled, created) = Default::default();
         let begun = Watermark { epoch: 1, time: AT_START };
-        let mut timeline = Timeline { time: Hlc(0), samples, begun, filled, created, has_clock: false };
+        let downtimes = Downtimes::default();
+        let mut timeline = Timeline { time: Hlc(0), samples, begun, filled, created, downtimes, has_clock: false };
         (100..=until).for_each(|number| timeline.advance(second(number), Lsn(number)));
         timeline
     }

@@ -256,7 +256,7 @@ pub struct WatchProgress {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchReply {
-    #[prost(oneof = "watch_reply::Event", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "watch_reply::Event", tags = "1, 2, 3, 4, 5, 6")]
     pub event: ::core::option::Option<watch_reply::Event>,
 }
 /// Nested message and enum types in `WatchReply`.
@@ -278,6 +278,9 @@ pub mod watch_reply {
         /// Why changes are delayed. The stream goes on and misses nothing.
         #[prost(string, tag = "5")]
         Stalled(::prost::alloc::string::String),
+        /// A cursor within a long listing. A call with it continues the listing, without reset_begun.
+        #[prost(message, tag = "6")]
+        Listing(super::WatchProgress),
     }
 }
 /// How many replicas have to answer.

@@ -1,5 +1,5 @@
-//! Checks what a watcher or the consumer of a feed receives: order (W2, F2), `Current` (W3, F3), and in the end the
-//! replicas' state (W1, F1).
+//! Checks what a watcher or the consumer of a feed receives: order (W2, F2), `Current` (W3, F3), listings (F7), and in
+//! the end the replicas' state (W1, F1).
 //!
 //! States are compared by the objects in the nodes' replies, not by the digests on which the follower relies.
 
@@ -13,7 +13,7 @@ use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::wire::DataAnswer;
 
 use super::Violation;
-use crate::history::{History, Key, Outcome};
+use crate::history::{History, Key, Kind, Outcome};
 use crate::registers::{self, Told};
 
 /// A watched key of the workload.
@@ -33,6 +33,8 @@ pub struct KeyView {
     values: Option<Vec<Bytes>>,
     /// A feed has no events for expiry.
     is_feed: bool,
+    /// True from a restore until the next accepted read, which may be older than the previous one.
+    pub may_go_back: bool,
 }
 
 /// The conditions under which a key may lack a version that it had.
@@ -46,7 +48,7 @@ pub struct Excuses {
 
 impl KeyView {
     pub fn new(watched: Watched, is_feed: bool) -> KeyView {
-        KeyView { watched, object: None, values: None, is_feed }
+        KeyView { watched, object: None, values: None, is_feed, may_go_back: false }
     }
 
     /// Records an event.
@@ -76,12 +78,27 @@ impl KeyView {
 
     /// Records an accepted read, and checks that it is not older than the previous one.
     pub fn accept(&mut self, object: Option<EncodedObject>, excuses: Excuses) -> Result<(), Violation> {
-        let Some(before) = core::mem::replace(&mut self.object, object) else { return Ok(()) };
+        let (before, may_go_back) =
+            (core::mem::replace(&mut self.object, object), core::mem::take(&mut self.may_go_back));
+        let Some(before) = before.filter(|_| !may_go_back) else { return Ok(()) };
         let is_in_order = match RegisterRecord::of(&before) {
             Some(record) => self.has_ballot(record.accepted, excuses),
             None => self.has_seen(&before.seen(), excuses) && (self.is_feed || !self.revives_value_of(&before)),
         };
         self.verdict(is_in_order || excuses.has_lost_majority, || format!("is older than the previous one, {before:?}"))
+    }
+
+    /// Checks that a listing may omit the key. It must name a key that is never deleted and never expires, if a strict
+    /// majority has acknowledged a put within `span`, which ends when the listing begins.
+    pub fn check_omitted(&self, span: Range<Instant>, history: &History, excuses: Excuses) -> Result<(), Violation> {
+        let Watched::Versions(key) = self.watched else { return Ok(()) };
+        let may_end = history.of_key(key).any(|(_, write)| write.kind == Kind::Delete || write.ttl.is_some());
+        let is_stored = history.of_key(key).any(|(_, write)| {
+            let is_within = span.start <= write.started && write.ended.is_some_and(|ended| ended < span.end);
+            is_within && write.is_strict() && write.is_of_most() && matches!(write.outcome, Outcome::Written { .. })
+        });
+        let what = || format!("is missing from the listing that began at {:?}", span.end);
+        self.verdict(may_end || !is_stored || excuses.has_lost_majority, what)
     }
 
     /// Checks that the last event has the values of the last accepted read.

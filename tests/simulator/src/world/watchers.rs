@@ -1,7 +1,8 @@
 //! Runs the real followers of watches and feeds against the cores, with one of a kind for each keyspace.
 //!
 //! Replies pass through the wire format. While faults are on, messages are lost or late, the topology arrives late, and
-//! a watcher loses sight of single nodes for seconds.
+//! a watcher loses sight of single nodes or whole racks for seconds. In half of the runs the shards buffer so few
+//! writes that it then falls out of their buffers.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -52,6 +53,10 @@ pub(super) struct Watchers {
     pub(super) all: Vec<Watcher>,
     /// Set in a scenario.
     pub(super) script: Option<WatchScript>,
+    /// The number of recent writes that a shard buffers, if it is not the usual one.
+    pub(super) buffered_writes: Option<usize>,
+    /// When a scenario has restored all data directories. Earlier writes may be undone.
+    pub(super) restored_at: Instant,
 }
 
 #[derive(Debug)]
@@ -72,8 +77,8 @@ pub(super) struct Watcher {
     is_refreshing: bool,
     /// The requests in progress, with their timeouts.
     open: BTreeMap<FollowerRequestId, (Instant, Option<ObjectKey>)>,
-    /// A node that the watcher cannot reach, and until when.
-    blind: Option<(Seat, Instant)>,
+    /// A node that the watcher cannot reach, whether that holds for its whole rack, and until when.
+    blind: Option<(Seat, bool, Instant)>,
     /// The time of the earliest scheduled turn.
     turn_at: Option<Instant>,
     pub(super) current: Option<Instant>,
@@ -91,8 +96,9 @@ pub(crate) enum WatchOccurrence {
 }
 
 impl Watchers {
-    pub(super) fn new(random: Random) -> Watchers {
-        Watchers { random, all: Vec::new(), script: None }
+    pub(super) fn new(mut random: Random) -> Watchers {
+        let buffered_writes = *random.pick(&[None, None, Some(1), Some(8)]);
+        Watchers { random, all: Vec::new(), script: None, buffered_writes, restored_at: Instant(0) }
     }
 }
 
@@ -251,6 +257,7 @@ impl World {
     }
 
     fn take_watch_events(&mut self, index: usize) -> Result<(), Violation> {
+        let restored_at = self.watchers.restored_at;
         let (now, excuses, watcher) = (self.now(), self.watch_excuses(index), &mut self.watchers.all[index]);
         let AnyFollower::Keys(follower) = &mut watcher.follower else { return Ok(()) };
         while let Some(event) = follower.next_event() {
@@ -264,7 +271,7 @@ impl World {
                     let histories = (&self.history, &self.registers.history[..]);
                     for view in watcher.keys.values() {
                         view.check_events()?;
-                        view.check_current(Instant(0)..time, histories, excuses)?;
+                        view.check_current(restored_at..time, histories, excuses)?;
                     }
                     watcher.current = Some(time);
                     self.coverage.watch_currents += u64::from(self.faults_on && !excuses.has_lost_majority);
@@ -305,6 +312,10 @@ impl World {
         let id = FollowerRequestId(self.watchers.all[index].first_id + id.0);
         let (origin, principal) = (Origin(id.0, (index as u64) << 16 | u64::from(HOME.0)), Principal::Anonymous);
         let arrived = self.nodes[seat.0].now(now).instant;
+        // A shard buffers writes only after a request, so this is early enough, also after a restart.
+        if let Some(writes) = self.watchers.buffered_writes {
+            self.nodes[seat.0].shards_mut().iter_mut().for_each(|shard| shard.driver.limit_tails(writes));
+        }
         let (wait, key, event) = match query {
             FollowerQuery::Changes(query) => {
                 (query.wait, None, ShardEvent::Changes(Box::new(ChangesRequest { origin, principal, query })))
@@ -324,16 +335,18 @@ impl World {
 
     /// The latency of a message between a watcher and a node. `None` if the message is lost.
     fn watch_latency(&mut self, index: usize, seat: Seat) -> Option<Duration> {
-        let (now, Watchers { random, all, script }) = (self.schedule.now(), &mut self.watchers);
+        let (now, Watchers { random, all, script, .. }) = (self.schedule.now(), &mut self.watchers);
         if let Some(script) = script {
             return (!script.lost.contains(&seat)).then_some(Duration::from_millis(1));
         }
         let blind = &mut all.get_mut(index)?.blind;
-        blind.take_if(|(_, until)| *until <= now || !self.faults_on);
+        blind.take_if(|(.., until)| *until <= now || !self.faults_on);
         if self.faults_on && blind.is_none() && random.happens(Permille(20)) {
-            *blind = Some((seat, now + random.time(Duration::from_millis(100), Duration::from_secs(3))));
+            let is_rack = 1 < self.profile.racks && random.happens(Permille(500));
+            *blind = Some((seat, is_rack, now + random.time(Duration::from_millis(100), Duration::from_secs(3))));
         }
-        if blind.is_some_and(|(hidden, _)| hidden == seat) {
+        let rack_of = |seat: Seat| seat.0 % self.profile.racks;
+        if blind.is_some_and(|(hidden, is_rack, _)| hidden == seat || is_rack && rack_of(hidden) == rack_of(seat)) {
             return None;
         }
         let is_late = self.faults_on && random.happens(Permille(20));
@@ -365,8 +378,7 @@ impl World {
         }
     }
 
-    /// Checks on a healed cluster that each watcher becomes current and has the state of all replicas. Then ends the
-    /// watchers.
+    /// Checks that each watcher becomes current and has the state of all replicas that serve. Then ends the watchers.
     pub fn check_watchers(&mut self) -> Result<(), Violation> {
         let since = self.now();
         for _ in 0..SETTLE_STEPS_MAX {
@@ -394,6 +406,9 @@ impl World {
             let is_excused = is_feed && self.watch_excuses(index).has_lost_majority;
             for (key, view) in watcher.keys.iter().filter(|_| !is_excused) {
                 for seat in self.cluster.replicas_of(key) {
+                    if self.nodes[seat.0].serving().is_none() {
+                        continue;
+                    }
                     let (shard, wall) = (self.cluster.owning_shard(seat, key), self.nodes[seat.0].now(now).wall);
                     let copy = self.nodes[seat.0]
                         .shards_mut()

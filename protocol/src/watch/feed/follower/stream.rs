@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::causality::Hlc;
 use crate::node::PeerShard;
 use crate::now::Instant;
+use crate::ring::Token;
 use crate::watch::feed::{FeedProgress, FeedStatus, Watermark};
 use crate::watch::following::Failures;
 use crate::watch::{ChangesReply, FollowerRequestId};
@@ -39,6 +40,11 @@ pub(super) struct FeedStream {
     open_bytes: usize,
     /// The request in progress, and when it was sent.
     pub(super) asked: Option<(FollowerRequestId, Instant)>,
+    pub(super) last_request: FollowerRequestId,
+    /// True if the shard had more notifications than its last reply could hold.
+    pub(super) has_backlog: bool,
+    /// True if the last request asked for one of the large replies for which the streams take turns.
+    pub(super) has_turn: bool,
     /// True if the feed has caught up with this shard at least once in the current topology epoch. Until then it uses
     /// no long polling, so that the shard answers immediately.
     pub(super) is_answered: bool,
@@ -54,6 +60,8 @@ pub(super) struct StreamPlace {
     pub(super) watermark: Option<Watermark>,
     /// True if this position is the end of the initial listing of the shard's keys.
     pub(super) is_end: bool,
+    /// In a listing, the token before which the shard has named all its keys.
+    pub(super) listed: Token,
 }
 
 #[derive(Debug)]
@@ -76,6 +84,9 @@ impl FeedStream {
             last_batch: 0,
             open_bytes: 0,
             asked: None,
+            last_request: FollowerRequestId::default(),
+            has_backlog: false,
+            has_turn: false,
             is_answered: false,
             caught_up: None,
             failures: None,
@@ -101,24 +112,42 @@ impl FeedStream {
         self.asked.is_none() && !self.ahead.is_end && self.open_bytes < reply_bytes
     }
 
+    /// True if the stream has no request in progress, and all its keys are read.
+    pub(super) fn is_idle(&self) -> bool {
+        self.asked.is_none() && self.open_bytes == 0
+    }
+
+    /// True if the shard has replied in the current topology epoch.
+    pub(super) fn has_replied(&self) -> bool {
+        0 < self.last_batch
+    }
+
     /// Records a reply from this shard, and returns the reply's sequence number.
     ///
     /// `asked_at` is the time at which the request was sent. If the reply has the status `Complete`, `caught_up`
     /// advances to that time once the reply's keys are read. Pass `None` to leave `caught_up` unchanged.
+    ///
+    /// `listed` is `None` unless the stream is a listing. It is then the token of the reply's last key, or 0.
     pub(super) fn add_reply(
         &mut self,
         reply: &ChangesReply,
         FeedProgress { status, watermark }: FeedProgress,
-        is_listing: bool,
+        listed: Option<Token>,
         asked_at: Option<Instant>,
     ) -> u64 {
-        let is_complete = status == FeedStatus::Complete;
+        let (is_complete, is_listing) = (status == FeedStatus::Complete, listed.is_some());
+        self.has_backlog = !is_complete && (is_listing || self.ahead.watermark.is_some());
         self.is_answered |= is_complete && self.ahead.watermark.is_some();
         let watermark = (watermark != Hlc(0)).then_some(Watermark { epoch: reply.epoch, time: watermark });
         self.ahead = StreamPlace {
             position: Bytes::copy_from_slice(&reply.position),
             watermark: watermark.or(self.ahead.watermark),
             is_end: is_listing && is_complete,
+            listed: if is_listing && is_complete {
+                Token(u128::MAX)
+            } else {
+                listed.unwrap_or_default().max(self.ahead.listed)
+            },
         };
         // Drop the previous reply's entry if all its keys have been read. The length of `batches` is then bounded by
         // the number of keys still to be read.

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::causality::Hlc;
-use crate::limits::WATCH_READ_SLOW_AFTER;
+use crate::limits::{FEED_REPLY_BYTES_MIN, WATCH_READ_SLOW_AFTER};
 use crate::ring::{RingNode, VNodeBits};
-use crate::watch::StateIdentity;
-use crate::watch::feed::FeedProgress;
+use crate::watch::feed::downtimes::signed;
+use crate::watch::feed::{FeedFilter, FeedProgress, FeedResume, FeedStart};
+use crate::watch::{ChangesFilter, ChangesQuery, FollowerQuery, StateIdentity};
 use crate::wire::reply::Receipt;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -23,29 +23,40 @@ fn second(number: u64) -> Hlc {
     Hlc::from_millis(1000 * number)
 }
 
-fn start_of(request: &FollowerRequest) -> Option<FeedStart> {
+fn filter_of(request: &FollowerRequest) -> Option<&FeedFilter> {
     match &request.query {
-        FollowerQuery::Changes(ChangesQuery { filter: ChangesFilter::Feed(filter), .. }) => Some(filter.start),
+        FollowerQuery::Changes(ChangesQuery { filter: ChangesFilter::Feed(filter), .. }) => Some(filter),
         FollowerQuery::Changes(_) | FollowerQuery::Read(_) => None,
     }
 }
 
+fn start_of(request: &FollowerRequest) -> Option<FeedStart> {
+    filter_of(request).map(|filter| filter.start)
+}
+
 impl Harness {
-    /// A follower whose three members have sent their first watermark, 100.
-    fn started(beginning: FeedBeginning) -> Harness {
+    fn new(beginning: FeedBeginning, memory_bytes: usize, names: &[&str]) -> Harness {
         let tokens = FeedSelection::slice(0, 1).expect("the whole ring");
         let selection = FeedSelection { keyspace: "default".into(), prefix: Bytes::new(), tokens };
-        let follower =
-            FeedFollower::new(selection, beginning, (Duration::from_secs(1), Duration::from_secs(5)), 1 << 30);
+        let times = (Duration::from_secs(1), Duration::from_secs(5));
+        let follower = FeedFollower::new(selection, beginning, times, memory_bytes);
         let mut harness = Harness { follower, open: Vec::new(), now: Instant::from_millis(1) };
-        harness.route(1, &NODES);
+        harness.route(1, names);
+        harness
+    }
+
+    /// A follower whose three members have sent their first watermark, 100.
+    fn started(beginning: FeedBeginning) -> Harness {
+        let mut harness = Harness::new(beginning, 1 << 30, &NODES);
         NODES.into_iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 100, None));
         harness
     }
 
     fn route(&mut self, epoch: u64, names: &[&str]) {
         let nodes = names.iter().map(|name| RingNode::new(name, name)).collect();
-        let ring = &Ring::lay_out(VNodeBits::new(4).expect("a number of bits"), nodes).expect("a ring");
+        let ring =
+            &Ring::lay_out(VNodeBits::new(if names.len() <= 16 { 4 } else { 8 }).expect("a number of bits"), nodes)
+                .expect("a ring");
         self.follower
             .route(FeedRoute { cluster_id: 1, epoch, ring, copies: 3 }, |_| NonZeroU16::MIN)
             .expect("it is new");
@@ -103,6 +114,7 @@ impl Harness {
         };
         let word = |event| match event {
             FeedFollowerEvent::Key { .. } => "key".to_owned(),
+            FeedFollowerEvent::Listing(_) => "listing".to_owned(),
             FeedFollowerEvent::Loaded(cursor) => format!("loaded {:?}", times(cursor)),
             FeedFollowerEvent::Progress { cursor, .. } => format!("{:?}", times(cursor)),
             other => format!("{other:?}"),
@@ -177,4 +189,69 @@ fn after_an_expired_cursor_a_known_state_is_an_event_again() {
     NODES.into_iter().for_each(|node| harness.reply((node, true), FeedStatus::Complete, 0, Some(0)));
     assert!(harness.answer("a", 7));
     assert_eq!(harness.events(), ["key", "Reset", "key", "loaded [900, 900]", "[900, 900]"]);
+}
+
+#[test]
+fn a_listing_resumes_at_the_token_that_a_majority_has_delivered() {
+    let mut harness = Harness::started(FeedBeginning::Listing);
+    ["a", "b"].into_iter().for_each(|node| harness.reply((node, true), FeedStatus::Partial, 0, Some(0)));
+    assert_eq!(harness.events(), ["Reset"], "the key is not read yet");
+    assert!(harness.answer("a", 7));
+    let events: Vec<_> = core::iter::from_fn(|| harness.follower.next_event(harness.now)).collect();
+    let [FeedFollowerEvent::Key { key, .. }, FeedFollowerEvent::Listing(cursor)] = &events[..] else {
+        panic!("{events:?}")
+    };
+
+    let mut resumed = Harness::new(FeedBeginning::Cursor(cursor.clone()), 1 << 30, &NODES);
+    let listings = resumed.open.iter().filter_map(filter_of).filter(|filter| filter.start == FeedStart::Listing);
+    assert_eq!(listings.map(|filter| filter.selection.tokens.first).collect::<Vec<_>>(), [key.token(); 3]);
+    NODES.into_iter().for_each(|node| resumed.reply((node, true), FeedStatus::Complete, 0, None));
+    assert_eq!(resumed.events(), [""; 0], "the cursor may have expired");
+    NODES.into_iter().for_each(|node| resumed.reply((node, false), FeedStatus::Complete, 200, None));
+    assert_eq!(resumed.events(), ["loaded [200, 200]", "[200, 200]"]);
+}
+
+#[test]
+fn a_resumed_feed_reports_no_progress_until_the_shard_of_its_latest_watermark_has_confirmed_it() {
+    let latest = signed(second(150), PeerShard { node: NodeId::of_name("c"), shard: ShardIndex(0) });
+    let mut earlier = Harness::started(FeedBeginning::Now);
+    earlier.follower.latest = Some(latest);
+    for (status, event) in [(FeedStatus::Partial, "[100, 200]"), (FeedStatus::Expired, "Reset")] {
+        let mut harness = Harness::new(FeedBeginning::Cursor(earlier.follower.cursor()), 1 << 30, &NODES);
+        let shows_latest = |start| matches!(start, FeedStart::After(resume) if resume.watermark.time == latest);
+        assert_eq!(harness.open.iter().filter_map(start_of).filter(|start| shows_latest(*start)).count(), 1);
+        ["a", "b"].into_iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 200, None));
+        assert_eq!((harness.events(), harness.follower.cursor().latest()), (Vec::new(), Some(latest)));
+        harness.reply(("c", false), status, 300, None);
+        assert_eq!(harness.events(), [event], "the reply does not advance the stream");
+    }
+}
+
+#[test]
+fn a_feed_lists_again_in_a_cluster_that_is_back_at_an_earlier_epoch() {
+    let mut harness = Harness::started(FeedBeginning::Now);
+    harness.route(5, &NODES);
+    harness.follower.start_over();
+    harness.route(2, &NODES);
+    NODES.into_iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 50, None));
+    NODES.into_iter().for_each(|node| harness.reply((node, true), FeedStatus::Complete, 0, None));
+    assert_eq!(harness.events(), ["Reset", "loaded [50, 50]", "[50, 50]"]);
+}
+
+#[test]
+fn the_replies_of_240_shards_fit_into_the_memory_and_each_shard_gets_its_turn() {
+    const MEMORY_BYTES: usize = 256 * 1024;
+    let names: Vec<String> = (0..240).map(|number| format!("n{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut harness = Harness::new(FeedBeginning::Now, MEMORY_BYTES, &names);
+    names.iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 100, None));
+    names.iter().for_each(|node| harness.reply((node, false), FeedStatus::Partial, 0, None));
+    let mut served = BTreeSet::new();
+    for _ in &names {
+        let sizes = || harness.open.iter().filter_map(filter_of).map(|filter| filter.bytes_max as usize);
+        assert!(sizes().sum::<usize>() <= MEMORY_BYTES / 2 && sizes().all(|bytes| bytes == FEED_REPLY_BYTES_MIN));
+        let node = names.iter().find(|name| NodeId::of_name(name) == harness.open[0].to.node).expect("a member");
+        assert!(served.insert(node), "{node} has a second turn before the others");
+        harness.reply((node, false), FeedStatus::Partial, 0, None);
+    }
 }

@@ -1,0 +1,116 @@
+//! Recognises a watermark that a shard has issued in a history that its data directory does not have.
+//!
+//! A directory that is restored from a backup or a snapshot lacks changes that feeds have delivered. No later change
+//! undoes them, so these feeds must list the keys again.
+//!
+//! 1. A shard *signs* its watermarks: their fraction of a millisecond is derived from its node and its index. A feed
+//!    also sends watermarks of other shards, which prove nothing about this one.
+//! 2. A watermark never exceeds the persisted bound of the clock. So the directory's history has no watermark between
+//!    the bound that a start finds and the time of that start. That span is a *downtime*.
+//! 3. A signed watermark within a downtime therefore comes from a lost history.
+
+use crate::causality::Hlc;
+use crate::encoding::{DecodeError, Field, Reader};
+use crate::limits::FEED_DOWNTIMES_MAX;
+use crate::node::PeerShard;
+
+/// The end of the latest downtime until the shard has read its clock.
+const OPEN: Hlc = Hlc(u64::MAX);
+
+/// The latest downtimes of a shard, oldest first. Each excludes both of its ends.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Downtimes(Vec<(Hlc, Hlc)>);
+
+impl Downtimes {
+    /// Adds the downtime from the clock's persisted `bound` to this start. A directory that replaces a lost one has
+    /// none: the other replicas fill it with the current keys.
+    pub(super) fn on_start(&mut self, bound: Hlc, is_wounded: bool) {
+        // A downtime that was saved without its end would cover the watermarks of the run that followed it.
+        self.0.retain(|(_, end)| *end != OPEN);
+        if bound != Hlc(0) || !is_wounded {
+            self.0.push((bound, OPEN));
+        }
+        self.0.drain(..self.0.len().saturating_sub(FEED_DOWNTIMES_MAX));
+    }
+
+    pub(super) fn on_first_time(&mut self, time: Hlc) {
+        self.0.iter_mut().filter(|(_, end)| *end == OPEN).for_each(|(_, end)| *end = time);
+    }
+
+    /// Shortens the downtimes so that `watermark` is outside of them. A clock that is set back can reach one again.
+    pub(super) fn on_issued(&mut self, watermark: Hlc) {
+        self.0.iter_mut().filter(|span| contains(span, watermark)).for_each(|(_, end)| *end = watermark);
+    }
+
+    pub(super) fn contains(&self, time: Hlc) -> bool {
+        self.0.iter().any(|span| contains(span, time))
+    }
+}
+
+/// The list is the last field of the saved timeline, and version 0.2.0 has not saved it.
+impl Field for Downtimes {
+    fn append(&self, out: &mut Vec<u8>) {
+        self.0.append(out);
+    }
+
+    fn read(reader: &mut Reader, what: &'static str) -> Result<Downtimes, DecodeError> {
+        Ok(Downtimes(if reader.remaining() == 0 { Vec::new() } else { reader.read(what)? }))
+    }
+}
+
+/// Returns the latest time up to `time` that has the signature of `shard`. It is less than a millisecond earlier.
+pub(super) fn signed(time: Hlc, shard: PeerShard) -> Hlc {
+    Hlc(time.0.saturating_sub((time.0 as u16).wrapping_sub(signature(shard)).into()))
+}
+
+pub(super) fn is_signed_by(watermark: Hlc, shard: PeerShard) -> bool {
+    watermark.0 as u16 == signature(shard)
+}
+
+fn signature(shard: PeerShard) -> u16 {
+    (shard.node.0 as u16).wrapping_add(shard.shard.0)
+}
+
+fn contains((start, end): &(Hlc, Hlc), time: Hlc) -> bool {
+    *start < time && time < *end
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encoding::read_body;
+    use crate::node::{NodeId, ShardIndex};
+
+    #[test]
+    fn a_signed_time_is_never_later_and_names_its_shard() {
+        let [own, other] = [0, 1].map(|index| PeerShard { node: NodeId::of_name("n1"), shard: ShardIndex(index) });
+        for time in (1 << 40..).step_by(9973).take(100).map(Hlc) {
+            let watermark = signed(time, own);
+            assert!(watermark <= time && time.millis() <= watermark.millis() + 1);
+            assert!(is_signed_by(watermark, own) && !is_signed_by(watermark, other));
+        }
+        assert_eq!(signed(Hlc(0), own), Hlc(0));
+    }
+
+    #[test]
+    fn no_issued_watermark_is_within_a_downtime() {
+        let mut downtimes = Downtimes(vec![(Hlc(10), OPEN)]);
+        downtimes.on_first_time(Hlc(20));
+        assert_eq!([10, 11, 19, 20].map(|time| downtimes.contains(Hlc(time))), [false, true, true, false]);
+        downtimes.on_issued(Hlc(15));
+        assert_eq!([14, 15, 19].map(|time| downtimes.contains(Hlc(time))), [true, false, false]);
+    }
+
+    #[test]
+    fn a_downtime_that_was_saved_without_its_end_does_not_cover_the_next_run() {
+        let mut downtimes = Downtimes(vec![(Hlc(10), OPEN)]);
+        downtimes.on_start(Hlc(30), false);
+        downtimes.on_first_time(Hlc(40));
+        assert_eq!([25, 35].map(|time| downtimes.contains(Hlc(time))), [false, true]);
+    }
+
+    #[test]
+    fn a_timeline_that_was_saved_without_downtimes_is_read() {
+        assert_eq!(read_body(bytes::Bytes::new(), "downtimes"), Ok(Downtimes::default()));
+    }
+}
