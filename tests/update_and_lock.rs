@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rondo_client::blocking::Client;
 use rondo_client::lock::FENCE_KEY;
-use rondo_client::{Bytes, Changed, KeysWanted, Options};
+use rondo_client::{Action, Bytes, Changed, Condition, KeysWanted, Options};
 
 use crate::support::backup::{create, name_of, restore};
 use crate::support::shell::Shell;
@@ -48,6 +48,38 @@ fn concurrent_updates_lose_no_item_while_a_node_is_killed() {
     }
     let refused = client.update("cart", &within("default"), |_| Some("a")).expect_err("the last write wins");
     assert!(refused.changed() == Changed::Nothing && refused.to_string().contains("siblings"), "{refused}");
+}
+
+#[test]
+fn an_update_or_a_change_keeps_the_expiry_time_if_asked() {
+    let cluster = TestCluster::start_with(3, 1, REGISTERS);
+    let (client, hour) = (cluster.connect(), Duration::from_secs(3600));
+    let state = |key: &str, keyspace| {
+        let found = client.get(key, &within(keyspace)).expect("a quorum");
+        (found.value().cloned().unwrap_or_default(), found.expires_at)
+    };
+    for keyspace in ["carts", "registers"] {
+        let keeping = |ttl| within(keyspace).ttl(ttl).keep_expiry(true);
+        for (key, ttl) in [("brief", hour), ("lasting", Duration::MAX)] {
+            client.update(key, &keeping(ttl), |_| Some("first")).expect("updated");
+            let (_, expiry) = state(key, keyspace);
+            client.update(key, &keeping(2 * hour), |_| Some("second")).expect("updated");
+            assert_eq!((state(key, keyspace), expiry.is_some()), (("second".into(), expiry), ttl == hour), "{key}");
+        }
+    }
+    let (keeping, (_, expiry)) = (within("registers").keep_expiry(true), state("brief", "registers"));
+    let put = |condition, value: &'static str, options: &Options| {
+        client.change("brief", condition, Action::Put(value.into()), options).expect("an answer")
+    };
+    let refused = put(Condition::Value("first".into()), "never", &keeping);
+    assert_eq!((refused.is_made, refused.value), (false, Some("second".into())));
+    let seen = keeping.clone().context(refused.context);
+    assert!(put(Condition::Unchanged, "third", &seen).is_made && !put(Condition::Unchanged, "never", &seen).is_made);
+    assert!(put(Condition::Value("third".into()), "fourth", &keeping).is_made);
+    assert!(put(Condition::Always, "fifth", &keeping).is_made);
+    assert_eq!(state("brief", "registers"), ("fifth".into(), expiry));
+    assert!(put(Condition::Always, "sixth", &within("registers")).is_made);
+    assert_eq!(state("brief", "registers"), ("sixth".into(), None));
 }
 
 #[test]

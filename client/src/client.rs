@@ -217,7 +217,23 @@ impl Client {
         action: Action,
         options: &Options,
     ) -> Result<Change, Error> {
-        let (key, context) = (Bytes::copy_from_slice(key.as_ref()), options.context.clone());
+        let key = Bytes::copy_from_slice(key.as_ref());
+        match action {
+            Action::Put(value) if options.keeps_expiry && condition != Condition::Absent => {
+                Box::pin(self.put_keeping_expiry(&key, (condition, value), options)).await
+            }
+            action => self.send_change(key, condition, action, options).await,
+        }
+    }
+
+    pub(crate) async fn send_change(
+        &self,
+        key: Bytes,
+        condition: Condition,
+        action: Action,
+        options: &Options,
+    ) -> Result<Change, Error> {
+        let context = options.context.clone();
         let _forgetting = self.pool.cache.writing(vec![(options.keyspace.clone(), key.clone())]);
         match self.perform(Operation::Change { key, condition, action, context }, options).await? {
             Outcome::Change(change) => Ok(change),

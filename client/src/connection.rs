@@ -13,6 +13,7 @@ use rondo_protocol::lateness::Awaited;
 use rondo_protocol::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use rondo_protocol::now;
 use rondo_protocol::watch::FollowerQuery;
+use rondo_protocol::wire::hello::EXPIRY_TIME_SINCE_VERSION;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{BatchKind, ErrorCode, WATCH_SINCE_VERSION};
@@ -109,6 +110,13 @@ impl Connection {
     /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
     /// server's own timeout reply can arrive.
     pub(crate) async fn ask(&self, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
+        if self.version < EXPIRY_TIME_SINCE_VERSION
+            && let Ask::Data(request) = &ask
+            && request.options().is_ttl_absolute
+            && request.options().ttl.is_some()
+        {
+            return Err(Error::request_refused(&self.address, "this node cannot keep an expiry yet: upgrade it"));
+        }
         match self.ask_any(ask, deadline).await? {
             AnyAnswer::Public(answer) => Ok(answer),
             AnyAnswer::Watch(_) => Err(wrong_kind()),

@@ -206,7 +206,7 @@ impl Lease {
         let (process, now) = (std::process::id(), Instant::now());
         let holder = format!("pid {process} {:016x}", RandomState::new().hash_one((process, now))).into();
         let options = options.clone().context(Context::default()).ttl(duration);
-        let options = options.max_staleness(Duration::ZERO).watched(false);
+        let options = options.max_staleness(Duration::ZERO).watched(false).keep_expiry(false);
         Ok(Lease { client: client.clone(), key: Bytes::copy_from_slice(name), holder, duration, options })
     }
 

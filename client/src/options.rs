@@ -1,13 +1,14 @@
 //! Request options: keyspace, consistency level, quorum kind, timeout, context and TTL.
 
 use core::time::Duration;
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use rondo_protocol::limits::{KEYSPACE_NAME_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
 use rondo_protocol::wire::request::{Level, QuorumKind, RequestOptions};
 
 use crate::error::BadInput;
-use crate::outcome::Context;
+use crate::outcome::{Context, Get};
 
 /// The options of a request, in builder style. An unset level, quorum kind or TTL takes the keyspace's default.
 ///
@@ -28,6 +29,9 @@ pub struct Options {
     pub(crate) max_staleness: Duration,
     pub(crate) is_watched: bool,
     pub(crate) ttl: Option<Duration>,
+    /// True if `ttl` counts from 1970.
+    pub(crate) is_ttl_absolute: bool,
+    pub(crate) keeps_expiry: bool,
     /// How many of the key's nodes the first attempt skips.
     pub(crate) skipped_nodes: usize,
 }
@@ -44,6 +48,8 @@ impl Default for Options {
             max_staleness: Duration::ZERO,
             is_watched: false,
             ttl: None,
+            is_ttl_absolute: false,
+            keeps_expiry: false,
             skipped_nodes: 0,
         }
     }
@@ -133,7 +139,8 @@ impl Options {
     ///
     /// Up to 1,024 keys and 16 MiB of values are watched per keyspace. A key stays watched for a minute after its last
     /// get. Watches read from a strict majority of replicas. They therefore do not serve gets whose consistency level
-    /// is `All` or an explicit count above one.
+    /// is `All` or an explicit count above one. While a majority answers, no get of a watched key returns an older
+    /// state than an earlier one.
     #[must_use]
     pub fn watched(mut self, is_watched: bool) -> Options {
         self.is_watched = is_watched;
@@ -152,6 +159,36 @@ impl Options {
         self
     }
 
+    /// Makes [`Client::update`](crate::Client::update) and [`Client::change`](crate::Client::change) give their value
+    /// the expiry time of the value that it replaces, or none if that has none. Of several siblings the first to expire
+    /// counts. [`Options::ttl`] then applies only if the key is absent. Other calls ignore this option.
+    ///
+    /// It costs a change an additional read. Nodes of version 0.2.0 refuse such a write, and nothing changes.
+    ///
+    /// ```
+    /// use rondo_client::Options;
+    /// use std::time::Duration;
+    ///
+    /// // The first write opens a window of one minute, and later ones do not extend it.
+    /// let window = Options::new().keyspace("registers").ttl(Duration::from_secs(60)).keep_expiry(true);
+    /// ```
+    #[must_use]
+    pub fn keep_expiry(mut self, keeps_expiry: bool) -> Options {
+        self.keeps_expiry = keeps_expiry;
+        self
+    }
+
+    /// Returns the options of a write that replaces the state `found`.
+    pub(crate) fn replacing(self, found: &Get) -> Options {
+        let keeps_expiry = self.keeps_expiry && found.is_found();
+        let options = Options { context: found.context.clone(), keeps_expiry: false, ..self };
+        if !keeps_expiry {
+            return options;
+        }
+        let since_1970 = found.expires_at.map_or(Duration::MAX, |at| at.duration_since(UNIX_EPOCH).unwrap_or_default());
+        Options { ttl: Some(since_1970), is_ttl_absolute: true, ..options }
+    }
+
     /// Validates the keyspace name's length and the timeout. The cluster checks everything else.
     pub(crate) fn check(&self) -> Result<(), BadInput> {
         let keyspace = self.keyspace.len();
@@ -167,6 +204,7 @@ impl Options {
     /// Converts these options to their wire format, without the deadline and the TTL. The connection adds the deadline
     /// later, and each operation adds its own TTL.
     pub(crate) fn on_the_wire(&self) -> RequestOptions {
-        RequestOptions { level: self.level, quorum: self.quorum, ..RequestOptions::default() }
+        let (level, quorum, is_ttl_absolute) = (self.level, self.quorum, self.is_ttl_absolute);
+        RequestOptions { level, quorum, is_ttl_absolute, ..RequestOptions::default() }
     }
 }

@@ -14,13 +14,13 @@ use bytes::Bytes;
 use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Condition};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::{CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX};
 use crate::options::Options;
-use crate::outcome::Context;
+use crate::outcome::{Change, Get};
 use crate::retry::Backoff;
 
 /// An update in progress, for callers that cannot pass a closure to [`Client::update`]. See [`Client::begin_update`].
@@ -32,8 +32,8 @@ pub struct Update {
     is_register: bool,
     deadline: Instant,
     backoff: Backoff,
-    values: Vec<Bytes>,
-    context: Context,
+    /// The result of the last read, without duplicate values.
+    found: Get,
 }
 
 impl Client {
@@ -44,8 +44,8 @@ impl Client {
     /// keyspace of registers it runs again if another client has changed the key meanwhile. In a keyspace of siblings
     /// it runs once, and concurrent writes remain as siblings for the next update to merge.
     ///
-    /// The new value has the TTL of `options`, or else the keyspace's default. [`Options::timeout`] covers all
-    /// attempts.
+    /// The new value has the TTL of `options`, or else the keyspace's default, unless [`Options::keep_expiry`] is set.
+    /// [`Options::timeout`] covers all attempts.
     ///
     /// ```no_run
     /// # async fn add(client: rondo_client::Client) -> Result<(), rondo_client::Error> {
@@ -93,27 +93,66 @@ impl Client {
                 keyspace of siblings or of registers";
             return Err(Error::unsuitable_keyspace(&options.keyspace, reason));
         }
-        let mut update = Update {
+        // Allow retries of the write. A retry has the same causal context, so at worst it stores the same value twice,
+        // as two siblings.
+        let options = options.clone().max_staleness(Default::default()).repeatable(true);
+        Ok(Update {
+            found: self.distinct_values(key.as_ref(), &within(&options, deadline)?).await?,
             client: self.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
-            // Allow retries of the write. A retry has the same causal context, so at worst it stores the same value
-            // twice, as two siblings.
-            options: options.clone().max_staleness(Default::default()).repeatable(true),
+            options,
             is_register: policy == ConflictPolicy::Register,
             deadline,
             backoff: Backoff::new(CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX),
-            values: Vec::new(),
-            context: Context::default(),
-        };
-        update.read().await?;
-        Ok(update)
+        })
+    }
+
+    /// Runs a change that puts `value` and keeps the register's expiry time. It reads that time, and writes if the
+    /// version is unchanged.
+    pub(crate) async fn put_keeping_expiry(
+        &self,
+        key: &Bytes,
+        (condition, value): (Condition, Bytes),
+        options: &Options,
+    ) -> Result<Change, Error> {
+        options.check().map_err(Error::BadInput)?;
+        let (deadline, options) = (Instant::now() + options.timeout, options.clone().max_staleness(Default::default()));
+        let mut backoff = Backoff::new(CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX);
+        loop {
+            let found = self.distinct_values(key, &within(&options, deadline)?).await?;
+            if matches!(&condition, Condition::Value(expected) if found.value() != Some(expected)) {
+                let Get { values, context, receipt, .. } = found;
+                return Ok(Change { is_made: false, value: values.into_iter().next(), context, receipt });
+            }
+            let (put, mut writes) = (Action::Put(value.clone()), within(&options, deadline)?.replacing(&found));
+            // If the caller's version is still current, it is the one that was read.
+            if condition == Condition::Unchanged {
+                writes.context = options.context.clone();
+                return self.send_change(key.clone(), condition, put, &writes).await;
+            }
+            let change = self.send_change(key.clone(), unchanged(&found), put, &writes).await?;
+            if change.is_made {
+                return Ok(change);
+            }
+            sleep_until(deadline.min(Instant::now() + backoff.next_delay())).await;
+        }
+    }
+
+    async fn distinct_values(&self, key: &[u8], options: &Options) -> Result<Get, Error> {
+        let mut found = self.get(key, options).await.map_err(Error::of_read)?;
+        for value in core::mem::take(&mut found.values) {
+            if !found.values.contains(&value) {
+                found.values.push(value);
+            }
+        }
+        Ok(found)
     }
 }
 
 impl Update {
     /// The distinct values of the key.
     pub fn values(&self) -> &[Bytes] {
-        &self.values
+        &self.found.values
     }
 
     /// Writes `value` in place of the values that were read ([`Update::values`]); `None` deletes them. In a register
@@ -123,39 +162,34 @@ impl Update {
     /// # Errors
     /// As [`Client::update`].
     pub async fn commit(&mut self, value: Option<Bytes>) -> Result<bool, Error> {
-        let options = self.remaining_options()?.context(self.context.clone());
+        let keeps_expiry = self.options.keeps_expiry && value.is_some();
+        let options = within(&self.options, self.deadline)?.keep_expiry(keeps_expiry).replacing(&self.found);
         let action = match value {
             // The read found no value, so there is nothing to delete. Do not send the delete: without a causal context,
             // it would remove values written since the read.
-            None if self.values.is_empty() => return Ok(true),
+            None if !self.found.is_found() => return Ok(true),
             None if !self.is_register => return self.client.delete(&self.key, &options).await.map(|_| true),
             Some(value) if !self.is_register => return self.client.put(&self.key, value, &options).await.map(|_| true),
             None => Action::Delete,
             Some(value) => Action::Put(value),
         };
-        let condition = if self.values.is_empty() { Condition::Absent } else { Condition::Unchanged };
-        if self.client.change(&self.key, condition, action, &options).await?.is_made {
+        if self.client.send_change(self.key.clone(), unchanged(&self.found), action, &options).await?.is_made {
             return Ok(true);
         }
-        tokio::time::sleep_until(self.deadline.min(Instant::now() + self.backoff.next_delay())).await;
-        self.read().await.map(|()| false)
+        sleep_until(self.deadline.min(Instant::now() + self.backoff.next_delay())).await;
+        self.found = self.client.distinct_values(&self.key, &within(&self.options, self.deadline)?).await?;
+        Ok(false)
     }
+}
 
-    async fn read(&mut self) -> Result<(), Error> {
-        let found = self.client.get(&self.key, &self.remaining_options()?).await.map_err(Error::of_read)?;
-        self.values.clear();
-        for value in found.values {
-            if !self.values.contains(&value) {
-                self.values.push(value);
-            }
-        }
-        self.context = found.context;
-        Ok(())
-    }
+/// The condition that a register is still as it was `found`.
+fn unchanged(found: &Get) -> Condition {
+    if found.is_found() { Condition::Unchanged } else { Condition::Absent }
+}
 
-    fn remaining_options(&self) -> Result<Options, Error> {
-        let left = self.deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-        let left = left.ok_or(Error::Refused { refusal: Refusal::Busy, retry_after: None })?;
-        Ok(self.options.clone().timeout(left))
-    }
+/// Returns `options` with the time that is left until `deadline`.
+fn within(options: &Options, deadline: Instant) -> Result<Options, Error> {
+    let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
+    let left = left.ok_or(Error::Refused { refusal: Refusal::Busy, retry_after: None })?;
+    Ok(options.clone().timeout(left))
 }

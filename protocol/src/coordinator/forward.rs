@@ -56,7 +56,7 @@ pub(crate) fn start(
     if !operations.has_room_for_write(request.payload_bytes()) {
         return cx.refuse(requester, Refusal::Busy);
     }
-    *request.options_mut() = plan.options;
+    *request.options_mut() = plan.lifetime.for_peer(plan.options, cx.now.wall);
     let (deadline, target) = (plan.deadline, cx.state.view.me);
     let forward = Forward { origin, request, plan, tried: ReplicaSet::NONE, target, begun: cx.now.instant };
     let ticket = operations.insert(Operation::Forward(forward), Some(deadline));

@@ -14,6 +14,7 @@ pub(crate) mod in_flight;
 pub mod key_inspection;
 pub(crate) mod key_list;
 pub(crate) mod late_replicas;
+pub(crate) mod lifetime;
 pub(crate) mod missed;
 pub(crate) mod own_read;
 pub(crate) mod plan;

@@ -1,8 +1,7 @@
 //! Plans a request before any work: selects its replicas, quorum and deadline, or refuses it.
 
-use core::time::Duration;
-
 use super::context::{Context, CoreState};
+use super::lifetime::ValueLifetime;
 use super::quorum::{Quorum, Side};
 use super::replica_set::ReplicaSet;
 use crate::causality::Hlc;
@@ -38,8 +37,7 @@ pub(crate) struct Plan {
     pub(crate) epoch: u64,
     /// The options of the request, with its deadline filled in.
     pub(crate) options: RequestOptions,
-    /// The time to live of a written value; `None` if it never expires.
-    pub(crate) lifetime: Option<Duration>,
+    pub(crate) lifetime: ValueLifetime,
     pub(crate) coordinator: NodeId,
 }
 
@@ -67,7 +65,7 @@ impl Plan {
         if !shard.owns(key) {
             return Err(Refusal::BadRequest);
         }
-        let lifetime = keyspace.lifetime(options.ttl)?;
+        let lifetime = ValueLifetime::new(&options, keyspace)?;
         let placement = view.placement(group);
         let is_register = keyspace.policy == ConflictPolicy::Register;
         if is_register && !wants_majority(&options) {
@@ -142,7 +140,7 @@ impl Plan {
 
     /// When a value written `now` expires.
     pub(crate) fn expiry(&self, now: Now) -> Option<Hlc> {
-        expiry(self.lifetime, now)
+        self.lifetime.expiry(now.wall)
     }
 
     /// Can the quorum be reached with the fallbacks that are reachable?
@@ -188,13 +186,6 @@ impl Plan {
             strict: is_strict || !self.quorum.is_reached() || is_planted(Planted::HintCountsAsStrict),
         }
     }
-}
-
-/// Returns the expiry time of a value that is written `now` with the TTL `lifetime`, or `None` if it never expires.
-/// Uses the wall clock, because the hybrid clock may be far ahead after a restart.
-pub(crate) fn expiry(lifetime: Option<Duration>, now: Now) -> Option<Hlc> {
-    let shortened = if is_planted(Planted::ExpiresEarly) { 2 } else { 1 };
-    now.wall.expiry_after(lifetime? / shortened)
 }
 
 pub(super) fn deadline(options: &RequestOptions, arrived: Instant, now: Instant) -> Instant {

@@ -28,10 +28,11 @@ const ROUTED_PREFIX_BYTES: usize = 2;
 /// One decoded item of a data request or batch: either a valid request, or the reason why it is refused.
 pub(super) type Item = Result<DataRequest, Refusal>;
 
-/// Appends the request options: `u8 level | u8 quorum | u8 has a time to live | u8 zero | u32 deadline`. If there is a
-/// time to live, it follows as `u64` milliseconds.
+/// Appends the request options: `u8 level | u8 quorum | u8 kind of expiry | u8 zero | u32 deadline`. A time to live
+/// (kind 1) or a time of expiry (kind 2) follows as `u64` milliseconds.
 pub(super) fn append_options(options: &RequestOptions, out: &mut Vec<u8>) {
-    out.extend_from_slice(&[options.level.code(), options.quorum as u8, u8::from(options.ttl.is_some()), 0]);
+    let expiry = options.ttl.map_or(0, |_| 1 + u8::from(options.is_ttl_absolute));
+    out.extend_from_slice(&[options.level.code(), options.quorum as u8, expiry, 0]);
     out.extend_from_slice(&options.deadline.0.to_le_bytes());
     if options.ttl.is_some() {
         options.ttl.append(out);
@@ -42,7 +43,12 @@ pub(super) fn append_options(options: &RequestOptions, out: &mut Vec<u8>) {
 pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions, Refusal>, DecodeError> {
     let level = Level::from_code(reader.read("level")?);
     let quorum = QuorumKind::from_number(reader.read("quorum")?);
-    let has_ttl: bool = reader.read("option flags")?;
+    let (has_ttl, is_ttl_absolute) = match reader.read("option flags")? {
+        0u8 => (false, false),
+        1 => (true, false),
+        2 => (true, true),
+        found => return Err(DecodeError::BadValue { what: "option flags", found: found.into() }),
+    };
     reader.zeros(1, "reserved byte in the options")?;
     let deadline = Deadline(reader.read("deadline")?);
     let ttl: Option<Duration> = if has_ttl { reader.read("time to live")? } else { None };
@@ -50,8 +56,14 @@ pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions,
         return Ok(Err(Refusal::BadTtl));
     }
     let takes_any_copy = false;
-    let options =
-        level.zip(quorum).map(|(level, quorum)| RequestOptions { level, quorum, deadline, ttl, takes_any_copy });
+    let options = level.zip(quorum).map(|(level, quorum)| RequestOptions {
+        level,
+        quorum,
+        deadline,
+        ttl,
+        is_ttl_absolute,
+        takes_any_copy,
+    });
     Ok(options.ok_or(Refusal::BadQuorum))
 }
 

@@ -49,6 +49,7 @@ impl<'a> GetFrame<'a> {
             quorum: QuorumKind::from_number(*quorum)?,
             deadline: Deadline(u32::from_le_bytes([*d0, *d1, *d2, *d3])),
             ttl: None,
+            is_ttl_absolute: false,
             takes_any_copy: false,
         };
         Some(GetFrame { request_id: header.request_id, options, key: KeyRef::from_routed(routed)?, bytes })

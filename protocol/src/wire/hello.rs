@@ -19,7 +19,9 @@ use crate::now::Instant;
 use crate::topology::BackupAge;
 use crate::trouble::Troubles;
 
-pub const PROTOCOL_VERSION: u8 = 3;
+pub const PROTOCOL_VERSION: u8 = 4;
+/// The first version of the client protocol in which a write can name its time of expiry.
+pub const EXPIRY_TIME_SINCE_VERSION: u8 = 4;
 /// The oldest supported version of the client protocol. Clients and nodes of different versions work together during an
 /// upgrade.
 pub const PROTOCOL_VERSION_MIN: u8 = 1;

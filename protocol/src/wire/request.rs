@@ -77,6 +77,8 @@ pub struct RequestOptions {
     /// The time to live of the written value, which must be greater than zero. `None` means the keyspace's default, and
     /// an expiry beyond the year 10889 means that the value never expires. Gets and deletes have no time to live.
     pub ttl: Option<Duration>,
+    /// If true, `ttl` counts from 1970 and not from the write. A write keeps an earlier expiry time this way.
+    pub is_ttl_absolute: bool,
     /// If true, a single replica may answer a get, even for a register (a linearizable key). The answer may be stale,
     /// or show a write that is still in progress. Its causal context must therefore not be used to change the register.
     /// This option has no wire encoding.

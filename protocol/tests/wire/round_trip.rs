@@ -44,7 +44,8 @@ fn any_options() -> impl Strategy<Value = RequestOptions> {
     let ttl = proptest::option::of((1..=u64::MAX).prop_map(Duration::from_millis));
     (any_level(), quorum, any::<u32>(), ttl).prop_map(|(level, quorum, deadline, ttl)| {
         let deadline = Deadline(deadline);
-        RequestOptions { level, quorum, deadline, ttl, ..RequestOptions::default() }
+        let is_ttl_absolute = ttl.is_some() && deadline.0 % 2 == 1;
+        RequestOptions { level, quorum, deadline, ttl, is_ttl_absolute, ..RequestOptions::default() }
     })
 }
 
@@ -80,7 +81,7 @@ fn any_kind() -> impl Strategy<Value = BatchKind> {
 fn any_manner() -> impl Strategy<Value = (BatchKind, RequestOptions)> {
     (any_kind(), any_options()).prop_map(|(kind, options)| {
         let ttl = options.ttl.filter(|_| matches!(kind, BatchKind::Put | BatchKind::Change));
-        (kind, RequestOptions { ttl, ..options })
+        (kind, RequestOptions { ttl, is_ttl_absolute: options.is_ttl_absolute && ttl.is_some(), ..options })
     })
 }
 
@@ -188,7 +189,7 @@ proptest! {
 
     #[test]
     fn a_get_of_a_borrowed_key_is_the_same_message(key in any_key(), options in any_options()) {
-        let options = RequestOptions { ttl: None, ..options };
+        let options = RequestOptions { ttl: None, is_ttl_absolute: false, ..options };
         let (mut borrowed, mut owned) = (Vec::new(), Vec::new());
         encode_get(3, &options, key.routed(), &mut borrowed);
         encode_data(3, &options, &DataRequest::Get { key, options }, &mut owned).expect("fits");

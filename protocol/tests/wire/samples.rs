@@ -212,6 +212,9 @@ pub fn client_samples() -> Vec<Sample> {
     let put_seen = put("city", context(key("city").token().low32(), &[(ACTOR_A, HLC_1)]), b"Bonn");
     let mut put_briefly = put_city.clone();
     put_briefly.options_mut().ttl = Some(Duration::from_secs(30));
+    let mut put_until = put_city.clone();
+    put_until.options_mut().ttl = Some(Duration::from_secs(1_800_000_000));
+    put_until.options_mut().is_ttl_absolute = true;
     let get_quorum = |name| DataRequest::Get { key: key(name), options: quorum() };
     let (gets, gets_meaning) = many(BatchKind::Get, quorum(), vec![get_quorum("a"), get_quorum("b")]);
     let puts = vec![put("a", Bytes::new(), b"1"), put("b", Bytes::new(), b"")];
@@ -288,6 +291,12 @@ pub fn client_samples() -> Vec<Sample> {
             "PUT default/city = Aachen, request 7, strict QUORUM, until 90,250 ms, for 30 s",
             data(&put_briefly),
             ClientMessage::Data(put_briefly.clone()),
+        ),
+        sample(
+            "put_expiry_time",
+            "PUT default/city = Aachen, request 7, strict QUORUM, until 90,250 ms, expiring 1,800,000,000 s after 1970",
+            data(&put_until),
+            ClientMessage::Data(put_until.clone()),
         ),
         sample("put_context", "PUT default/city = Bonn, request 7, with the context of one write", data(&put_seen), {
             ClientMessage::Data(put_seen.clone())

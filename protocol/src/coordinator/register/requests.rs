@@ -1,6 +1,5 @@
 //! A single register request: its effect on the record, and its reply.
 
-use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,7 +7,8 @@ use bytes::Bytes;
 use crate::causality::Ballot;
 use crate::coordinator::Requester;
 use crate::coordinator::context::{Context, refused};
-use crate::coordinator::plan::{Plan, expiry};
+use crate::coordinator::lifetime::ValueLifetime;
+use crate::coordinator::plan::Plan;
 use crate::limits::EDIT_ANSWERS_BYTES_MAX;
 use crate::now::{Instant, Now};
 use crate::register::OlderOutcomes;
@@ -24,8 +24,7 @@ use crate::wire::request::{Action, Change};
 #[derive(Debug)]
 pub(super) struct RegisterRequest {
     purpose: Purpose,
-    /// The time to live of a written value; `None` if it never expires.
-    lifetime: Option<Duration>,
+    lifetime: ValueLifetime,
     begun: Instant,
     /// When the request times out. It is then refused, or its outcome is reported as unknown.
     pub(super) deadline: Instant,
@@ -125,7 +124,7 @@ impl RegisterRequest {
         let (outcome, effect) = match &mut self.purpose {
             Purpose::Get(_) | Purpose::Settle(_) => (Outcome::Holds, Effect::Nothing),
             Purpose::Change(_, change, known) => {
-                let made = record.make_knowing(older, (ballot, *known), change, expiry(self.lifetime, now))?;
+                let made = record.make_knowing(older, (ballot, *known), change, self.lifetime.expiry(now.wall))?;
                 let outcome = match made.verdict {
                     Verdict::Done if change.action == Action::Delete => Outcome::Changed(Ballot::default(), None),
                     Verdict::Done => Outcome::Changed(made.ballot, None),

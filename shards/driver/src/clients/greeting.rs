@@ -76,13 +76,13 @@ mod tests {
             let entrance = Entrance { is_local: true, is_encrypted: false, is_open: false };
             greet(frame, &Access::default(), entrance).map(|greeting| greeting.version)
         };
-        for (client, version) in [((1, 1), 1), ((1, 2), 2), ((2, 2), 2), ((1, 9), 3), ((3, 9), 3)] {
+        for (client, version) in [((1, 1), 1), ((1, 2), 2), ((2, 2), 2), ((1, 3), 3), ((1, 9), 4), ((4, 9), 4)] {
             assert_eq!(greeted(client.0, client.1), Ok(version), "{client:?}");
         }
-        for client in [(0, 0), (4, 9), (2, 1)] {
+        for client in [(0, 0), (5, 9), (2, 1)] {
             let (id, error) = greeted(client.0, client.1).expect_err("no common version");
             assert_eq!((id, error.code), (3, ErrorCode::Version), "{client:?}");
-            assert!(error.message.contains("versions 1 to 3"), "{}", error.message);
+            assert!(error.message.contains("versions 1 to 4"), "{}", error.message);
         }
     }
 }
