@@ -261,7 +261,7 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::ValueTooLarge => ("value_too_large", "a value must have at most 1048576 bytes"),
         Refusal::BadContext => (
             "bad_context",
-            "the causal context is stale or was not returned by a get or put of this key; get the key again",
+            "the causal context is stale or was not returned by a get or put of this key; read the key again",
         ),
         Refusal::ContextFromFuture => (
             "context_from_future",
@@ -274,8 +274,8 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         ),
         Refusal::TooManySiblings => (
             "too_many_siblings",
-            "the key has too many siblings (concurrent values); get the key, merge its values, and put the result with \
-             the context that the get returned",
+            "the key has too many siblings (concurrent values); read the key, merge its values, and put the result \
+             with the context of that read",
         ),
         Refusal::ClockSkew => ("clock_skew", "the node's clock differs too much from its peers; try another node"),
         Refusal::DiskFailed => ("disk_failed", "the node's disk is failing or not responding; try another node"),
@@ -293,8 +293,8 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         }
         Refusal::OtherPolicy => (
             "other_policy",
-            "the keyspace does not support this operation: use `change` in register keyspaces, and `put` or `delete` \
-             in others",
+            "the keyspace does not support this operation: conditional writes and additions need a keyspace of \
+             registers",
         ),
         Refusal::NotRemembered => (
             "not_remembered",

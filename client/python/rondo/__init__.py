@@ -24,7 +24,7 @@ from ._errors import (
 from ._locks import AsyncLock, Lock
 from ._native import VERSION
 from ._operations import Delete, Get, Put
-from ._results import Change, Entry, FeedEvent, KeyState, Loaded, Progress, Reset, Written
+from ._results import Change, Entry, FeedEvent, KeyState, Listing, Loaded, Progress, Reset, Written
 
 __version__ = VERSION
 
@@ -40,6 +40,7 @@ __all__ = [
     "Get",
     "InvalidArgumentError",
     "KeyState",
+    "Listing",
     "Loaded",
     "Lock",
     "LockLostError",

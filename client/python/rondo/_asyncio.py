@@ -50,19 +50,30 @@ class AsyncClient(Settings):
         """Deletes a key, or only the values of `context`. An absent key is not an error."""
         return await run(self._calls.delete(key, context))
 
-    async def update(self, key: Data, function: Callable[[list[bytes]], V], *, ttl: Seconds | None = None) -> V:
+    async def update(
+        self, key: Data, function: Callable[[list[bytes]], V], *, ttl: Seconds | None = None, keep_expiry: bool = False
+    ) -> V:
         """Replaces the values of a key with `function(values)`, an ordinary function; see `Client.update`."""
-        update = await run(self._calls.begin_update(key, ttl_seconds(ttl)))
+        update = await run(self._calls.begin_update(key, (ttl_seconds(ttl), keep_expiry)))
         while True:
             value = function(update.values())
             if await run(update.commit(value)):
                 return value
 
     async def compare_and_set(
-        self, key: Data, expected: Data | None, value: Data | None, *, ttl: Seconds | None = None
+        self,
+        key: Data,
+        expected: Data | None,
+        value: Data | None,
+        *,
+        ttl: Seconds | None = None,
+        keep_expiry: bool = False,
     ) -> Change:
-        """Sets a register to `value` if it has the value `expected`. On both sides None means absent."""
-        return await run(self._calls.compare_and_set(key, expected, value, ttl_seconds(ttl)))
+        """Sets a register to `value` if it has the value `expected`. On both sides None means absent.
+
+        `ttl` and `keep_expiry` are as in `Client.update`.
+        """
+        return await run(self._calls.compare_and_set(key, expected, value, (ttl_seconds(ttl), keep_expiry)))
 
     async def add(self, key: Data, amount: int = 1, *, ttl: Seconds | None = None) -> int:
         """Adds to the number in a register exactly once, and returns the sum. An absent key counts as 0."""
@@ -100,15 +111,22 @@ class AsyncClient(Settings):
         return AsyncEvents(self._calls.watch(keys))
 
     def feed(
-        self, prefix: Data = "", *, cursor: str | None = None, from_now: bool = False, part: tuple[int, int] = (0, 1)
+        self,
+        prefix: Data = "",
+        *,
+        cursor: str | None = None,
+        from_now: bool = False,
+        part: tuple[int, int] = (0, 1),
+        resume_listing: bool = False,
     ) -> AsyncIterator[FeedEvent]:
         """Yields the states of all keys that begin with `prefix`, and cursors from which a later feed resumes.
 
         Expiry is not an event: apply `Entry.expires_at`. A cursor that does not fit raises `InvalidArgumentError`.
 
         Args:
-            cursor: Of `Loaded` or `Progress`. Without one the feed begins with `Reset` and a listing.
+            cursor: Of an earlier event. Without one the feed begins with `Reset` and a listing.
             from_now: Without a cursor, skips that listing.
             part: `(index, count)`, counted from 0, so that several consumers can divide the keys.
+            resume_listing: Also yields `Listing`, a cursor from which a long listing continues.
         """
-        return AsyncEvents(self._calls.feed(prefix, cursor, from_now, part))
+        return AsyncEvents(self._calls.feed(prefix, cursor, (from_now, resume_listing), part))

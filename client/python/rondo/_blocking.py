@@ -56,25 +56,39 @@ class Client(Settings):
         """Deletes a key, or only the values of `context`. An absent key is not an error."""
         return wait(self._calls.delete(key, context))
 
-    def update(self, key: Data, function: Callable[[list[bytes]], V], *, ttl: Seconds | None = None) -> V:
+    def update(
+        self, key: Data, function: Callable[[list[bytes]], V], *, ttl: Seconds | None = None, keep_expiry: bool = False
+    ) -> V:
         """Replaces the values of a key with `function(values)` and returns that; None deletes the key.
 
         No concurrent write is lost. The list is empty if the key is absent; several values are siblings, which
         `function` must merge. For a register, `function` runs again if another client was faster. Raises
-        `InvalidArgumentError` in a last-write-wins keyspace. The new value gets `ttl` as in `put`: an earlier expiry
-        is not kept.
+        `InvalidArgumentError` in a last-write-wins keyspace.
+
+        Args:
+            ttl: As in `put`. With `keep_expiry` it applies only if the key is absent.
+            keep_expiry: The new value expires when the replaced one would have; of siblings, the first to expire.
         """
-        update = wait(self._calls.begin_update(key, ttl_seconds(ttl)))
+        update = wait(self._calls.begin_update(key, (ttl_seconds(ttl), keep_expiry)))
         while True:
             value = function(update.values())
             if wait(update.commit(value)):
                 return value
 
     def compare_and_set(
-        self, key: Data, expected: Data | None, value: Data | None, *, ttl: Seconds | None = None
+        self,
+        key: Data,
+        expected: Data | None,
+        value: Data | None,
+        *,
+        ttl: Seconds | None = None,
+        keep_expiry: bool = False,
     ) -> Change:
-        """Sets a register to `value` if it has the value `expected`. On both sides None means absent."""
-        return wait(self._calls.compare_and_set(key, expected, value, ttl_seconds(ttl)))
+        """Sets a register to `value` if it has the value `expected`. On both sides None means absent.
+
+        `ttl` and `keep_expiry` are as in `Client.update`.
+        """
+        return wait(self._calls.compare_and_set(key, expected, value, (ttl_seconds(ttl), keep_expiry)))
 
     def add(self, key: Data, amount: int = 1, *, ttl: Seconds | None = None) -> int:
         """Adds to the number in a register exactly once, and returns the sum. An absent key counts as 0."""
@@ -115,15 +129,22 @@ class Client(Settings):
         return events_of(self._calls.watch(keys))
 
     def feed(
-        self, prefix: Data = "", *, cursor: str | None = None, from_now: bool = False, part: tuple[int, int] = (0, 1)
+        self,
+        prefix: Data = "",
+        *,
+        cursor: str | None = None,
+        from_now: bool = False,
+        part: tuple[int, int] = (0, 1),
+        resume_listing: bool = False,
     ) -> Iterator[FeedEvent]:
         """Yields the states of all keys that begin with `prefix`, and cursors from which a later feed resumes.
 
         Expiry is not an event: apply `Entry.expires_at`. A cursor that does not fit raises `InvalidArgumentError`.
 
         Args:
-            cursor: Of `Loaded` or `Progress`. Without one the feed begins with `Reset` and a listing.
+            cursor: Of an earlier event. Without one the feed begins with `Reset` and a listing.
             from_now: Without a cursor, skips that listing.
             part: `(index, count)`, counted from 0, so that several consumers can divide the keys.
+            resume_listing: Also yields `Listing`, a cursor from which a long listing continues.
         """
-        return events_of(self._calls.feed(prefix, cursor, from_now, part))
+        return events_of(self._calls.feed(prefix, cursor, (from_now, resume_listing), part))

@@ -64,7 +64,14 @@ class KeyState:
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """A feed begins to list all keys: at its start, or because its cursor has expired."""
+    """A feed begins to list all keys: at its start, after a restore, or if its cursor has expired. Delete that one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """A cursor within a listing. Store it with the keys that have had no event since `Reset`."""
+
+    cursor: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +88,7 @@ class Progress:
     cursor: str
 
 
-FeedEvent = KeyState | Reset | Loaded | Progress
+FeedEvent = KeyState | Reset | Listing | Loaded | Progress
 
 
 def _entry_of(values: list[bytes], context: bytes, expires_at: float | None) -> Entry:
@@ -99,6 +106,7 @@ _BUILDERS: dict[str, Callable[..., object]] = {
     "Change": Change,
     "KeyState": lambda key, entry: KeyState(key, _build(entry)),
     "Reset": Reset,
+    "Listing": Listing,
     "Loaded": Loaded,
     "Progress": Progress,
     "batch": lambda *replies: [_build(reply) for reply in replies],

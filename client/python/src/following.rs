@@ -16,7 +16,7 @@ pub struct Events(ProcessLocal<(Arc<Mutex<Source>>, Arc<Engine>)>);
 
 pub enum Source {
     Keys(Box<Watch>),
-    Feed(Box<Feed>),
+    Feed { feed: Box<Feed>, resumes_listing: bool },
 }
 
 pub enum Event {
@@ -46,8 +46,8 @@ impl Events {
                 Ok(event) => Ok(Reply::Event(event)),
                 Err(error) if error.is_retryable() => Ok(Reply::Event(Event::Stalled(error.to_string()))),
                 Err(error) => match &*source {
-                    Source::Feed(feed) if feed.cursor_error().is_some() => Ok(Reply::Invalid(error.to_string())),
-                    Source::Feed(_) | Source::Keys(_) => Err(Failure::of_read(error)),
+                    Source::Feed { feed, .. } if feed.cursor_error().is_some() => Ok(Reply::Invalid(error.to_string())),
+                    Source::Feed { .. } | Source::Keys(_) => Err(Failure::of_read(error)),
                 },
             }
         }))
@@ -62,9 +62,12 @@ impl Source {
                     WatchEvent::Key { key, get } => Event::Key(key, get),
                     _ => continue,
                 },
-                Source::Feed(feed) => match feed.next().await? {
+                Source::Feed { feed, resumes_listing } => match feed.next().await? {
                     FeedEvent::Key { key, get } => Event::Key(key, get),
                     FeedEvent::Reset => Event::Mark("Reset", None),
+                    FeedEvent::Listing { cursor } if *resumes_listing => {
+                        Event::Mark("Listing", Some(cursor.to_string()))
+                    }
                     FeedEvent::Loaded { cursor } => Event::Mark("Loaded", Some(cursor.to_string())),
                     FeedEvent::Progress { cursor, .. } => Event::Mark("Progress", Some(cursor.to_string())),
                     _ => continue,

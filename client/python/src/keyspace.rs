@@ -19,6 +19,8 @@ use crate::reply::{Failure, Reply, invalid_argument};
 type Data<'a, 'py> = &'a Bound<'py, PyAny>;
 /// The kind, key, value, TTL in seconds and context of one operation of a batch.
 type Step<'py> = (Bound<'py, PyString>, Bound<'py, PyAny>, Bound<'py, PyAny>, Option<f64>, Option<Vec<u8>>);
+/// The TTL of a write in seconds, and whether it keeps the expiry time of the value that it replaces.
+type Expiry = (Option<f64>, bool);
 
 /// The longest timeout that the Rust client accepts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
@@ -101,15 +103,15 @@ impl Keyspace {
         key: Data<'_, '_>,
         expected: Option<Data<'_, '_>>,
         value: Option<Data<'_, '_>>,
-        ttl: Option<f64>,
+        expiry: Expiry,
     ) -> PyResult<Call> {
         let condition = expected.map(bytes_of).transpose()?.map_or(Condition::Absent, Condition::Value);
         let action = value.map(bytes_of).transpose()?.map_or(Action::Delete, Action::Put);
-        self.change(key, condition, action, ttl)
+        self.change(key, condition, action, expiry)
     }
 
     fn add(&self, key: Data<'_, '_>, amount: i64, ttl: Option<f64>) -> PyResult<Call> {
-        self.change(key, Condition::Always, Action::Add(amount), ttl)
+        self.change(key, Condition::Always, Action::Add(amount), (ttl, false))
     }
 
     fn get_many(&self, keys: Data<'_, '_>) -> PyResult<Call> {
@@ -163,8 +165,8 @@ impl Keyspace {
 
     /// Starts a read-modify-write update. Both the read and the write use the write consistency level, so that level
     /// alone decides how many nodes must answer.
-    fn begin_update(&self, key: Data<'_, '_>, ttl: Option<f64>) -> PyResult<Call> {
-        let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
+    fn begin_update(&self, key: Data<'_, '_>, expiry: Expiry) -> PyResult<Call> {
+        let (options, key) = (self.write_options(key.py(), expiry.0, None)?.keep_expiry(expiry.1), bytes_of(key)?);
         self.call(Failure::of_read, async move |client, left| {
             client.begin_update(key, &options.timeout(left)).await.map(Box::new).map(Reply::Update)
         })
@@ -186,7 +188,14 @@ impl Keyspace {
         })
     }
 
-    fn feed(&self, prefix: Data<'_, '_>, cursor: Option<&str>, from_now: bool, part: (u16, u16)) -> PyResult<Call> {
+    fn feed(
+        &self,
+        prefix: Data<'_, '_>,
+        cursor: Option<&str>,
+        flags: (bool, bool),
+        part: (u16, u16),
+    ) -> PyResult<Call> {
+        let (from_now, resumes_listing) = flags;
         let cursor = cursor.map(str::parse::<FeedCursor>).transpose();
         let cursor = cursor.map_err(|why| invalid_argument(prefix.py(), why.to_string()))?;
         if part.1 <= part.0 {
@@ -198,7 +207,7 @@ impl Keyspace {
         let wanted = FeedWanted::new().prefix(bytes_of(prefix)?).cursor(cursor).from_now(from_now).part(part.0, part.1);
         let options = self.reads.clone();
         self.call(Failure::of_read, async move |client, _| {
-            Ok(Reply::Events(Source::Feed(Box::new(client.feed(&wanted, &options)))))
+            Ok(Reply::Events(Source::Feed { feed: Box::new(client.feed(&wanted, &options)), resumes_listing }))
         })
     }
 }
@@ -209,8 +218,8 @@ impl Keyspace {
         Ok(self.writes.clone().ttl(ttl).context(Context::from_bytes(context.unwrap_or_default().to_vec())))
     }
 
-    fn change(&self, key: Data<'_, '_>, condition: Condition, action: Action, ttl: Option<f64>) -> PyResult<Call> {
-        let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
+    fn change(&self, key: Data<'_, '_>, condition: Condition, action: Action, expiry: Expiry) -> PyResult<Call> {
+        let (options, key) = (self.write_options(key.py(), expiry.0, None)?.keep_expiry(expiry.1), bytes_of(key)?);
         self.write_call(options, async move |client, options| {
             client.change(key, condition, action, &options).await.map(Outcome::Change).map(Reply::Outcome)
         })

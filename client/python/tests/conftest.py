@@ -64,6 +64,14 @@ class Cluster:
         return all("State:\tT" in state for state in states)
 
     @contextmanager
+    def added_node(self):
+        with subprocess.Popen([PROGRAM, "dev", "add"], cwd=self.directory, stdout=subprocess.DEVNULL) as added:
+            try:
+                yield
+            finally:
+                added.send_signal(signal.SIGINT)
+
+    @contextmanager
     def frozen(self, *nodes):
         for node in nodes:
             self.signal(node, signal.SIGSTOP)

@@ -1,6 +1,7 @@
 """Threads, forks, signals, logins and failing nodes."""
 
 import asyncio
+import contextlib
 import multiprocessing
 import os
 import signal
@@ -154,3 +155,28 @@ def test_a_login_over_tls(own_node):
             shop.using("carts").put("k", "v")
     with pytest.raises(rondo.NotAppliedError, match="login refused"):
         rondo.Client(*own_node.addresses, user="shop", password="wrong").put("k", "v")
+
+
+def succeeds(call):
+    with contextlib.suppress(rondo.RondoError):
+        return call()
+
+
+def test_a_client_follows_new_keyspaces_members_and_rights(own_node):
+    password = own_node.run("user", "create", "shop", "--write", "default").stdout.strip()
+    with rondo.Client(*own_node.addresses, user="shop", password=password) as shop:
+        later = shop.using("later")
+        assert not succeeds(lambda: later.add("k"))
+        own_node.run("keyspace", "create", "later", "--policy", "register")
+        own_node.run("user", "set", "shop", "--write", "later")
+        eventually(lambda: succeeds(lambda: later.update("k", lambda _: "v")))
+        eventually(lambda: not succeeds(lambda: shop.put("k", "v")))
+
+        own_node.run("user", "set", "shop", "--write", "default")
+        with own_node.added_node():
+            eventually(lambda: succeeds(lambda: shop.using(w=2).put("k", "v")))
+            eventually(lambda: own_node.run("cluster", "status", check=False).returncode == 0)
+            eventually(lambda: succeeds(lambda: shop.using(r=2).get("k")))
+            # The client was never given the address of the new member.
+            with own_node.frozen(1):
+                eventually(lambda: succeeds(lambda: shop.using(r=1).get("k")) == b"v")

@@ -63,6 +63,16 @@ def test_a_ttl_is_seconds_or_a_timedelta(either, key):
     assert either.read(key).expires_at is None
 
 
+def test_update_and_compare_and_set_keep_an_expiry_if_asked(either, key):
+    registers = either.using("registers")
+    registers.update(key, lambda _: "1", ttl=3600, keep_expiry=True)
+    first = registers.read(key).expires_at
+    registers.update(key, lambda _: "2", ttl=60, keep_expiry=True)
+    assert registers.compare_and_set(key, "2", "3", keep_expiry=True)
+    assert first and registers.read(key).expires_at == first
+    assert registers.compare_and_set(key, "3", "4") and registers.read(key).expires_at is None
+
+
 def test_no_context_covers_a_sibling_that_its_owner_has_not_seen(either, key):
     carts = either.using("carts", w="all")
     assert carts.put(key, "apples").context
@@ -108,6 +118,8 @@ def test_batches_and_listings(either, key):
         (lambda client: client.using(r="most"), rondo.InvalidArgumentError, "r: "),
         (lambda client: client.using("nowhere").get("k"), rondo.InvalidArgumentError, "no keyspace"),
         (lambda client: client.update("k", lambda _: "v"), rondo.InvalidArgumentError, "last write wins"),
+        (lambda client: client.add("k"), rondo.InvalidArgumentError, "keyspace of registers"),
+        (lambda client: client.compare_and_set("k", None, "v"), rondo.InvalidArgumentError, "keyspace of registers"),
         (lambda client: client.using("carts").update("k", lambda _: 1 / 0), ZeroDivisionError, "zero"),
     ],
 )

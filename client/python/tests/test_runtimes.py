@@ -129,6 +129,7 @@ CALLS = {
     "ttl": lambda client, key, odd: client.put(key, "v", ttl=odd),
     "ttl of a batch": lambda client, key, odd: client.batch([rondo.Put(key, "v", ttl=odd)]),
     "ttl of a register": lambda client, key, odd: client.using("registers").update(key, lambda _: "v", ttl=odd),
+    "keep_expiry": lambda client, key, odd: client.using("registers").update(key, lambda _: "v", keep_expiry=odd),
     "context": lambda client, key, odd: client.delete(key, context=odd),
     "amount": lambda client, key, odd: client.using("registers").add(key, odd),
     "expected": lambda client, key, odd: client.using("registers").compare_and_set(key, odd, "v"),

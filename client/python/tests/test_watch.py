@@ -1,6 +1,7 @@
 """Watches and feeds, and the examples of docs/watch.md."""
 
 import asyncio
+import itertools
 import queue
 import re
 import threading
@@ -44,6 +45,23 @@ def test_a_feed_lists_and_resumes_with_what_it_has_missed(client):
             next(client.feed("another:", **wrong))
     with pytest.raises(rondo.InvalidArgumentError, match="counted from 0"):
         client.feed(part=(2, 2))
+
+
+def test_a_long_listing_resumes_if_asked(own_node):
+    def listing(**arguments):
+        return itertools.takewhile(lambda event: not isinstance(event, rondo.Loaded), client.feed(**arguments))
+
+    with rondo.Client(*own_node.addresses, timeout=60) as client:
+        client.put_many({f"{number:04000}": "v" for number in range(400)})
+        assert not any(isinstance(event, rondo.Listing) for event in listing())
+        first = []
+        for event in listing(resume_listing=True):
+            first.append(event)
+            if isinstance(event, rondo.Listing):
+                break
+        rest = list(listing(cursor=first[-1].cursor))
+        assert rondo.Reset() not in rest
+        assert len({event.key for event in first + rest if isinstance(event, rondo.KeyState)}) == 400
 
 
 def test_asyncio_has_watches_and_feeds(cluster, key):
