@@ -2,6 +2,7 @@ package rondo.client;
 
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
 
@@ -75,7 +76,10 @@ record Answer(int status, long detail, Receipt receipt, Version version, List<by
 
     <V> Entry<V> entry(Codec<V> codec) {
         Optional<Instant> expiresAt = detail == 0 ? Optional.empty() : Optional.of(Instant.ofEpochMilli(detail));
-        return new Entry<>(orThrow().values.stream().map(codec.decode()).toList(), version, expiresAt, receipt);
+        List<V> decoded = orThrow().values.size() == 1
+                ? Collections.singletonList(codec.decode().apply(values.get(0)))
+                : values.stream().map(codec.decode()).toList();
+        return new Entry<>(decoded, version, expiresAt, receipt);
     }
 
     /** Converts the answer to a put or delete, which in a keyspace of registers was sent as a change. */

@@ -9,6 +9,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import rondo.client.Request.Reply;
 import rondo.client.Topology.KeyspaceInfo;
 
@@ -40,15 +41,15 @@ final class Call {
         this.future = future;
     }
 
-    /** The future has an answer for each operation. Cancelling it prevents all further attempts. */
-    static CompletableFuture<List<Answer>> start(
-            Cluster cluster, Options options, List<Operation> operations, long deadline) {
+    /** The result has an answer for each operation. Cancelling the call prevents all further attempts. */
+    static <T> Pending<List<Answer>, T> of(Cluster cluster, Options options, List<Operation> operations, long deadline,
+            Function<List<Answer>, T> convert) {
         boolean mayWrite = mayWrite(operations);
-        return cluster.call(
-                mayWrite, future -> new Call(cluster, options, operations, deadline, future).begin(mayWrite));
+        return new Pending<>(cluster, mayWrite,
+                future -> new Call(cluster, options, operations, deadline, future).begin(mayWrite), convert);
     }
 
-    static boolean mayWrite(List<Operation> operations) {
+    private static boolean mayWrite(List<Operation> operations) {
         for (Operation operation : operations) {
             if (operation.kind.isWrite()) {
                 return true;
@@ -98,12 +99,16 @@ final class Call {
 
     /** Groups operations by shard and kind into frames of bounded size, and sends these. */
     private void attempt(List<Operation> due) {
+        if (due.size() == 1) {
+            Frame frame = new Frame(aimOf(due.get(0)), due, new Encoder());
+            due.get(0).appendItem(frame.items);
+            send(frame);
+            return;
+        }
         List<Frame> frames = new ArrayList<>(1);
         Map<Group, Frame> last = new HashMap<>();
         for (Operation operation : due) {
-            boolean isGet = operation.opcode == Opcode.GET;
-            Aim.Preference prefer = new Aim.Preference(equalReplicas, isGet, operation.failedAt, operation.skipped);
-            Aim aim = cluster.aimAt(Xxh3.high128(operation.routedKey), prefer);
+            Aim aim = aimOf(operation);
             Peer first = aim.route().get(0);
             Group group = new Group(first, first.shardOf(aim.vnode()), operation.opcode, operation.action);
             Frame frame = last.get(group);
@@ -117,6 +122,12 @@ final class Call {
             operation.appendItem(frame.items);
         }
         frames.forEach(this::send);
+    }
+
+    private Aim aimOf(Operation operation) {
+        boolean isGet = operation.opcode == Opcode.GET;
+        Aim.Preference prefer = new Aim.Preference(equalReplicas, isGet, operation.failedAt, operation.skipped);
+        return cluster.aimAt(Xxh3.high128(operation.routedKey), prefer);
     }
 
     private void send(Frame frame) {

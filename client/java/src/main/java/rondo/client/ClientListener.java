@@ -2,7 +2,10 @@ package rondo.client;
 
 import java.time.Duration;
 
-/** Lets a program count what a client does. The methods run on the client's I/O thread, and must not block. */
+/**
+ * Lets a program count what a client does. The methods must not block. They run one at a time, on the client's I/O
+ * thread or on a thread that is in a blocking call.
+ */
 public interface ClientListener {
     /**
      * Reports a finished operation, also within a batch.

@@ -14,16 +14,18 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 import rondo.client.Request.Reply;
 import rondo.client.Topology.KeyspaceInfo;
 
-/** What all calls of a client share: topology, nodes and budgets. Only {@link #call} is for other threads. */
+/** What all calls of a client share: topology, nodes and budgets. Only the loop's runner may use that state. */
 final class Cluster {
     static final System.Logger LOG = System.getLogger("rondo.client");
 
@@ -39,8 +41,10 @@ final class Cluster {
      */
     private record Routes(List<Peer> plain, List<Peer> near, int nearIndex) {}
 
+    private record OpenCall(CompletableFuture<?> future, boolean mayWrite) {}
+
     final Settings settings;
-    final EventLoop loop = new EventLoop(this::onStopped);
+    final EventLoop loop = new EventLoop(this::hasCalls, this::onStopped);
     /** For name resolution, and for asynchronous waiters of locks. */
     final ExecutorService blocking = Executors.newCachedThreadPool(task -> {
         Thread thread = new Thread(task, "rondo-blocking");
@@ -59,8 +63,9 @@ final class Cluster {
     private final List<Peer> seeds = new ArrayList<>();
     private final Map<Address, Peer> peers = new HashMap<>();
     private final Map<Integer, Routes> routes = new HashMap<>();
-    /** The calls in progress, and whether each may write. They fail when the client closes. */
-    private final Map<CompletableFuture<?>, Boolean> calls = new ConcurrentHashMap<>();
+    /** The calls in progress, which fail when the client closes. Their numbers hash faster than their futures. */
+    private final Map<Long, OpenCall> calls = new ConcurrentHashMap<>();
+    private final AtomicLong callsAdmitted = new AtomicLong();
     private boolean isRefreshing;
     private boolean isRefreshWanted;
     private Peer refreshFrom;
@@ -78,20 +83,29 @@ final class Cluster {
         return new RondoException(ErrorKind.CLOSED, "the client is closed");
     }
 
-    /** Runs {@code begin} on the I/O thread. The future completes there, so no code of the program may depend on it. */
+    /** Runs {@code begin} on the loop. The future completes there, so no code of the program may depend on it. */
     <T> CompletableFuture<T> call(boolean mayWrite, Consumer<CompletableFuture<T>> begin) {
-        if (calls.size() >= Limits.CALLS_MAX) {
-            String reason = "the client has " + Limits.CALLS_MAX + " calls in progress: wait for some to complete";
-            return CompletableFuture.failedFuture(new RondoException(ErrorKind.NOT_SENT, reason));
+        CompletableFuture<T> future = admit(mayWrite, null);
+        if (!future.isDone()) {
+            loop.submit(() -> begin.accept(future));
         }
-        CompletableFuture<T> future = new CompletableFuture<>();
-        calls.put(future, mayWrite);
-        future.whenComplete((value, error) -> calls.remove(future));
-        if (isClosed) {
-            future.completeExceptionally(closed());
-        }
-        loop.submit(() -> begin.accept(future));
         return future;
+    }
+
+    /** Like {@link #call}, but waits for the result. An interrupt cancels the call. */
+    <T> T callAndWait(boolean mayWrite, Consumer<CompletableFuture<T>> begin)
+            throws ExecutionException, InterruptedException {
+        CompletableFuture<Void> signal = new CompletableFuture<>();
+        CompletableFuture<T> future = admit(mayWrite, signal);
+        try {
+            if (!future.isDone()) {
+                loop.submitOrRun(() -> begin.accept(future), future);
+                signal.get();
+            }
+            return future.get();
+        } finally {
+            future.cancel(false);
+        }
     }
 
     /** Waits for the first seed. Each attempt to connect ends by itself after its timeout. */
@@ -218,6 +232,31 @@ final class Cluster {
         }
     }
 
+    /** Counts a call as in progress until its future completes, and then sends {@code signal} unless that is null. */
+    private <T> CompletableFuture<T> admit(boolean mayWrite, CompletableFuture<Void> signal) {
+        if (calls.size() >= Limits.CALLS_MAX) {
+            String reason = "the client has " + Limits.CALLS_MAX + " calls in progress: wait for some to complete";
+            return CompletableFuture.failedFuture(new RondoException(ErrorKind.NOT_SENT, reason));
+        }
+        CompletableFuture<T> future = new CompletableFuture<>();
+        Long number = callsAdmitted.incrementAndGet();
+        calls.put(number, new OpenCall(future, mayWrite));
+        future.whenComplete((value, error) -> {
+            calls.remove(number);
+            if (signal != null) {
+                loop.signal(signal);
+            }
+        });
+        if (isClosed) {
+            future.completeExceptionally(closed());
+        }
+        return future;
+    }
+
+    private boolean hasCalls() {
+        return !calls.isEmpty();
+    }
+
     private void refreshAmong(List<Peer> route, long deadline, Consumer<RondoException> caller) {
         Request<Topology> request =
                 new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 1, (body, at) -> new Topology(body));
@@ -258,7 +297,7 @@ final class Cluster {
 
     private void onStopped() {
         isClosed = true;
-        calls.forEach((future, mayWrite) -> future.completeExceptionally(closed().withOutcomeUnknown(mayWrite)));
+        calls.values().forEach(call -> call.future.completeExceptionally(closed().withOutcomeUnknown(call.mayWrite)));
         while (!connections.isEmpty()) {
             connections.iterator().next().fail(closed().withOutcomeUnknown(true));
         }

@@ -23,6 +23,8 @@ final class Limits {
     static final int CALLS_MAX = 1 << 16;
     /** Tasks that the I/O thread runs before it looks at its sockets again. */
     static final int TASKS_PER_TURN_MAX = 1024;
+    /** How often the I/O thread checks whether its loop is still borrowed. It stays vacant for up to twice that. */
+    static final long VACANCY_CHECK_INTERVAL = 2 * MILLISECOND;
     /** Unanswered requests and unwritten bytes per connection. Further requests wait until their timeout. */
     static final int UNANSWERED_MAX = 2048;
     static final int UNWRITTEN_BYTES_MAX = 1 << 20;

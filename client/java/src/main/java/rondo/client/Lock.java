@@ -100,7 +100,8 @@ public final class Lock implements AutoCloseable {
             Operation renewal = lease.renewal();
             renewal.skipped = skipped;
             Options options = lease.requests.options().withTtl(lease.duration);
-            Call.start(cluster, options, List.of(renewal), lease.requests.deadline()).thenAccept(answers -> {
+            var call = Call.of(cluster, options, List.of(renewal), lease.requests.deadline(), answers -> answers);
+            cluster.call(true, call.begin()).thenAccept(answers -> {
                 if (answers.get(0).status() == Answer.CONFLICT) {
                     held.complete(null);
                 } else if (answers.get(0).status() == Answer.CHANGED && now() < validUntil) {

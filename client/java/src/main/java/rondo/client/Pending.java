@@ -4,38 +4,32 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.RejectedExecutionException;
+import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * A call in progress, which a blocking or an asynchronous method finishes. Either way {@code convert}, which may run
- * the program's codecs, stays off the I/O thread.
+ * A prepared call, which a blocking or an asynchronous method runs. Either way {@code begin} runs on the loop, and
+ * {@code convert}, which may run the program's codecs, outside of it.
  */
-record Pending<R, T>(Cluster cluster, CompletableFuture<R> raw, boolean mayWrite, Function<R, T> convert) {
+record Pending<R, T>(Cluster cluster, boolean mayWrite, Consumer<CompletableFuture<R>> begin, Function<R, T> convert) {
     T await() {
+        checkThread(cluster);
         try {
-            checkThread(cluster);
-            return convert.apply(raw.get());
+            return convert.apply(cluster.callAndWait(mayWrite, begin));
         } catch (ExecutionException failed) {
             throw rethrown(failed.getCause());
         } catch (InterruptedException interruption) {
             throw interrupted().withOutcomeUnknown(mayWrite);
-        } finally {
-            raw.cancel(false);
         }
     }
 
     T awaitUninterruptibly() {
-        if (!raw.isDone()) {
-            checkThread(cluster);
-        }
-        try {
-            return convert.apply(raw.join());
-        } catch (CompletionException failed) {
-            throw rethrown(failed.getCause());
-        }
+        checkThread(cluster);
+        return convert.apply(join(cluster.call(mayWrite, begin)));
     }
 
     CompletableFuture<T> async() {
+        CompletableFuture<R> raw = cluster.call(mayWrite, begin);
         CompletableFuture<T> future = new CompletableFuture<>();
         future.whenComplete((value, error) -> raw.cancel(false));
         raw.whenComplete((value, error) -> onCallbacks(cluster, () -> {
@@ -52,6 +46,14 @@ record Pending<R, T>(Cluster cluster, CompletableFuture<R> raw, boolean mayWrite
         return future;
     }
 
+    static <R> R join(CompletableFuture<R> raw) {
+        try {
+            return raw.join();
+        } catch (CompletionException failed) {
+            throw rethrown(failed.getCause());
+        }
+    }
+
     /** Falls back to the common pool, because a future must complete even if the program's executor is shut down. */
     static void onCallbacks(Cluster cluster, Runnable task) {
         try {
@@ -62,8 +64,8 @@ record Pending<R, T>(Cluster cluster, CompletableFuture<R> raw, boolean mayWrite
     }
 
     static void checkThread(Cluster cluster) {
-        if (Thread.currentThread() == cluster.loop.thread) {
-            throw new IllegalStateException("a blocking call on the client's I/O thread would never return");
+        if (cluster.loop.isRunner()) {
+            throw new IllegalStateException("a blocking call within the client's I/O loop would never return");
         }
     }
 
@@ -72,7 +74,7 @@ record Pending<R, T>(Cluster cluster, CompletableFuture<R> raw, boolean mayWrite
         return new RondoException(ErrorKind.INTERRUPTED, "the thread was interrupted");
     }
 
-    /** Gives an error of the I/O thread the caller's stack trace. */
+    /** Gives an error of the loop the caller's stack trace. */
     static RondoException rethrown(Throwable cause) {
         RondoException error = (RondoException) cause;
         return error.withOutcomeUnknown(error.isOutcomeUnknown());

@@ -10,7 +10,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import rondo.client.Topology.KeyspaceInfo;
 
-/** Starts the calls that {@link Keyspace} awaits and {@link AsyncKeyspace} returns as futures. */
+/** Prepares the calls that {@link Keyspace} awaits and {@link AsyncKeyspace} returns as futures. */
 record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> values) {
     Requests<K, V> with(Options other) {
         return new Requests<>(cluster, other, keys, values);
@@ -55,20 +55,19 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
                         ? Operation.get(key(op.key))
                         : Operation.write(key(op.key), op.value == null ? null : value(op.value), op.version))
                 .toList();
-        return new Pending<>(
-                cluster, Call.start(cluster, options, operations, deadline()), Call.mayWrite(operations), answers -> {
-                    List<Result<V>> results = new ArrayList<>(answers.size());
-                    for (Answer answer : answers) {
-                        try {
-                            boolean isGet = operations.get(results.size()).kind == Opcode.GET;
-                            results.add(isGet ? new Result<>(answer.entry(values), null, null)
-                                              : new Result<>(null, answer.written(), null));
-                        } catch (RondoException error) {
-                            results.add(new Result<>(null, null, error));
-                        }
-                    }
-                    return results;
-                });
+        return Call.of(cluster, options, operations, deadline(), answers -> {
+            List<Result<V>> results = new ArrayList<>(answers.size());
+            for (Answer answer : answers) {
+                try {
+                    boolean isGet = operations.get(results.size()).kind == Opcode.GET;
+                    results.add(isGet ? new Result<>(answer.entry(values), null, null)
+                                      : new Result<>(null, answer.written(), null));
+                } catch (RondoException error) {
+                    results.add(new Result<>(null, null, error));
+                }
+            }
+            return results;
+        });
     }
 
     Pending<?, KeyPage<K>> page(K prefix, long cursor) {
@@ -86,25 +85,21 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
             }
             return new KeyPage<>(page, next);
         });
-        CompletableFuture<KeyPage<byte[]>> raw = cluster.call(false, future -> {
+        return new Pending<KeyPage<byte[]>, KeyPage<K>>(cluster, false, future -> {
             cluster.retries.onCall();
             // A cursor is the top 63 bits of a token.
             attempt(request, cursor << 1, null, 1, future);
-        });
-        return new Pending<>(cluster, raw, false,
-                page -> new KeyPage<>(page.keys().stream().map(keys.decode()).toList(), page.next()));
+        }, page -> new KeyPage<>(page.keys().stream().map(keys.decode()).toList(), page.next()));
     }
 
     Pending<?, KeyspaceInfo> info(long deadline) {
-        CompletableFuture<KeyspaceInfo> raw = cluster.call(false, future -> {
+        return new Pending<KeyspaceInfo, KeyspaceInfo>(cluster, false, future -> {
             cluster.withKeyspace(options.keyspace(), deadline, future::complete, future::completeExceptionally);
-        });
-        return new Pending<>(cluster, raw, false, Function.identity());
+        }, Function.identity());
     }
 
     <T> Pending<?, T> one(Operation operation, long deadline, Function<Answer, T> convert) {
-        var raw = Call.start(cluster, options, List.of(operation), deadline);
-        return new Pending<>(cluster, raw, operation.kind.isWrite(), answers -> convert.apply(answers.get(0)));
+        return Call.of(cluster, options, List.of(operation), deadline, answers -> convert.apply(answers.get(0)));
     }
 
     long deadline() {

@@ -13,7 +13,6 @@ import java.security.cert.CertificateFactory;
 import java.util.LinkedHashSet;
 import java.util.Objects;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
 import java.util.function.Function;
@@ -73,10 +72,9 @@ public final class RondoClient implements AutoCloseable {
     /** Asks a node for the topology, and so checks that the cluster is reachable. */
     public void ping() {
         long deadline = EventLoop.now() + Limits.TIMEOUT_DEFAULT;
-        CompletableFuture<Void> pinged = cluster.call(false, future -> {
+        new Pending<Void, Void>(cluster, false, future -> {
             cluster.refresh(null, deadline, error -> Cluster.complete(future, new Request.Reply<>(null, null, error)));
-        });
-        new Pending<>(cluster, pinged, false, Function.identity()).await();
+        }, Function.identity()).await();
     }
 
     /**
@@ -87,7 +85,7 @@ public final class RondoClient implements AutoCloseable {
     public void close() {
         cluster.loop.stop();
         try {
-            if (Thread.currentThread() != cluster.loop.thread) {
+            if (!cluster.loop.isRunner()) {
                 cluster.loop.thread.join();
             }
         } catch (InterruptedException interruption) {
@@ -225,8 +223,7 @@ public final class RondoClient implements AutoCloseable {
             RondoClient client = new RondoClient(cluster);
             cluster.loop.thread.start();
             try {
-                return new Pending<>(cluster, cluster.<Void>call(false, cluster::connect), false, none -> client)
-                        .await();
+                return new Pending<Void, RondoClient>(cluster, false, cluster::connect, none -> client).await();
             } catch (RondoException error) {
                 client.close();
                 throw error;

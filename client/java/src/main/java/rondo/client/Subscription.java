@@ -78,7 +78,7 @@ public final class Subscription<E> implements AutoCloseable {
         E event = null;
         Throwable failure = null;
         try {
-            event = new Pending<>(follower.cluster, raw, false, convert).awaitUninterruptibly();
+            event = convert.apply(Pending.join(raw));
         } catch (RuntimeException | Error thrown) {
             failure = thrown;
         }

@@ -79,8 +79,7 @@ final class Update<V> {
         byte[] value = merged.map(requests::value).orElse(null);
         if (value == null && distinct.isEmpty()) {
             // Without a version, a delete would remove values that were written since the read.
-            return new Pending<>(
-                    requests.cluster(), CompletableFuture.completedFuture(true), false, Function.identity());
+            return new Pending<Void, Boolean>(requests.cluster(), false, future -> future.complete(null), none -> true);
         }
         boolean isFirst = isRegister && distinct.isEmpty();
         Operation write = isFirst ? Operation.replace(key, null, value) : Operation.write(key, value, read.version());
@@ -94,8 +93,7 @@ final class Update<V> {
             throw new RondoException(ErrorKind.BUSY, "other clients keep changing the key");
         }
         Cluster cluster = requests.cluster();
-        CompletableFuture<Void> raw =
-                cluster.call(false, future -> cluster.loop.schedule(until, () -> future.complete(null)));
-        return new Pending<>(cluster, raw, false, Function.identity());
+        return new Pending<Void, Void>(
+                cluster, false, future -> cluster.loop.schedule(until, () -> future.complete(null)), none -> none);
     }
 }

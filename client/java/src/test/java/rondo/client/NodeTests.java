@@ -14,6 +14,9 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 import java.util.stream.IntStream;
 
@@ -66,6 +69,47 @@ final class NodeTests {
         expect(List.of(false, 0), List.of(lock.isHeld(), open.get()));
         eventually("without threads", () -> Thread.getAllStackTraces().keySet().stream()
                 .noneMatch(thread -> thread.getName().startsWith("rondo-")));
+    }
+
+    public void aLoneCallerRunsTheLoopAndGivesItBack() throws InterruptedException {
+        AtomicReference<Thread> runner = new AtomicReference<>();
+        RondoClient client = connect(RondoClient.builder(address).listener(new ClientListener() {
+            @Override
+            public void onCall(String operation, Duration took, RondoException error) {
+                runner.set(Thread.currentThread());
+            }
+        }));
+        try (client) {
+            var keys = client.keyspace("default").withTimeout(MINUTE);
+            keys.put("lone", "1");
+            BooleanSupplier borrows = () -> IntStream.range(0, 10).anyMatch(i -> {
+                expect(Optional.of("1"), keys.get("lone").value());
+                return runner.get() == Thread.currentThread();
+            });
+            eventually("borrowed", borrows);
+            expect(Optional.of("1"), keys.async().get("lone").join().value());
+            eventually("interrupted", () -> {
+                borrows.getAsBoolean();
+                Thread.currentThread().interrupt();
+                try {
+                    return keys.get("lone").values().isEmpty();
+                } catch (RondoException error) {
+                    return error.kind() == ErrorKind.INTERRUPTED;
+                } finally {
+                    expect(true, Thread.interrupted());
+                }
+            });
+            eventually("borrowed again", borrows);
+            // Callers that pause take the loop from each other and from the I/O thread.
+            IntStream.range(0, 3).mapToObj(caller -> CompletableFuture.runAsync(() -> {
+                for (int i = 0; i < 200; i++) {
+                    var entry = i % 7 == caller ? keys.async().get("lone").join() : keys.get("lone");
+                    expect(Optional.of("1"), entry.value());
+                    LockSupport.parkNanos(i % 5 * 200_000L);
+                }
+            }, task -> new Thread(task).start())).toList().forEach(CompletableFuture::join);
+            eventually("borrowed at the end", borrows);
+        }
     }
 
     public void aWaitThatEndsEarlyLosesNoEvent() {
