@@ -7,10 +7,11 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * The calls of {@link Keyspace} as futures. They complete on the client's {@linkplain RondoClient.Builder#executor
- * executor}, never on its I/O thread.
+ * executor}, never on its I/O thread. No method throws: an invalid argument or a failing codec fails the future.
  *
  * <p>Cancelling a future prevents further attempts; the outcome of a write is then unknown. Beyond 65,536 calls in
  * progress, a call fails with {@link ErrorKind#NOT_SENT}.
@@ -32,7 +33,7 @@ public final class AsyncKeyspace<K, V> {
      * @return its state, without values if it is absent
      */
     public CompletableFuture<Entry<V>> get(K key) {
-        return requests.get(key).async();
+        return start(() -> requests.get(key).async());
     }
 
     /**
@@ -43,7 +44,7 @@ public final class AsyncKeyspace<K, V> {
      * @return the result
      */
     public CompletableFuture<Written> put(K key, V value) {
-        return requests.put(key, value, Version.NONE).async();
+        return start(() -> requests.put(key, value, Version.NONE).async());
     }
 
     /**
@@ -55,7 +56,7 @@ public final class AsyncKeyspace<K, V> {
      * @return the result
      */
     public CompletableFuture<Written> put(K key, V value, Version replaced) {
-        return requests.put(key, value, replaced).async();
+        return start(() -> requests.put(key, value, replaced).async());
     }
 
     /**
@@ -65,7 +66,7 @@ public final class AsyncKeyspace<K, V> {
      * @return the result
      */
     public CompletableFuture<Written> delete(K key) {
-        return requests.delete(key, Version.NONE).async();
+        return start(() -> requests.delete(key, Version.NONE).async());
     }
 
     /**
@@ -76,7 +77,7 @@ public final class AsyncKeyspace<K, V> {
      * @return the result
      */
     public CompletableFuture<Written> delete(K key, Version replaced) {
-        return requests.delete(key, replaced).async();
+        return start(() -> requests.delete(key, replaced).async());
     }
 
     /**
@@ -88,7 +89,7 @@ public final class AsyncKeyspace<K, V> {
      * @return whether it was applied
      */
     public CompletableFuture<Change<V>> putIf(K key, V value, Condition<V> condition) {
-        return requests.putIf(key, value, condition).async();
+        return start(() -> requests.putIf(key, value, condition).async());
     }
 
     /**
@@ -99,7 +100,7 @@ public final class AsyncKeyspace<K, V> {
      * @return whether it was deleted
      */
     public CompletableFuture<Change<V>> deleteIf(K key, Condition<V> condition) {
-        return requests.deleteIf(key, condition).async();
+        return start(() -> requests.deleteIf(key, condition).async());
     }
 
     /**
@@ -110,7 +111,7 @@ public final class AsyncKeyspace<K, V> {
      * @return the sum
      */
     public CompletableFuture<Long> add(K key, long amount) {
-        return requests.add(key, amount).async();
+        return start(() -> requests.add(key, amount).async());
     }
 
     /**
@@ -120,7 +121,7 @@ public final class AsyncKeyspace<K, V> {
      * @return a result for each operation, in the same order
      */
     public CompletableFuture<List<Result<V>>> batch(List<Op<K, V>> ops) {
-        return requests.batch(ops).async();
+        return start(() -> requests.batch(ops).async());
     }
 
     /**
@@ -131,7 +132,7 @@ public final class AsyncKeyspace<K, V> {
      * @return the page
      */
     public CompletableFuture<KeyPage<K>> keyPage(K prefix, long cursor) {
-        return requests.page(prefix, cursor).async();
+        return start(() -> requests.page(prefix, cursor).async());
     }
 
     /**
@@ -142,7 +143,7 @@ public final class AsyncKeyspace<K, V> {
      * @return what was written
      */
     public CompletableFuture<Optional<V>> update(K key, Function<List<V>, Optional<V>> merge) {
-        return new Update<>(requests, key, merge).async();
+        return start(() -> new Update<>(requests, key, merge).async());
     }
 
     /**
@@ -154,14 +155,22 @@ public final class AsyncKeyspace<K, V> {
      * @return the lock, unless another client still holds it
      */
     public CompletableFuture<Optional<Lock>> tryLock(K name, Duration lease, Duration wait) {
-        Cluster cluster = requests.cluster();
+        return start(() -> submit(new Lease(requests, requests.key(name), Options.nanos(lease)), Options.nanos(wait)));
+    }
+
+    private static <T> CompletableFuture<T> start(Supplier<CompletableFuture<T>> call) {
+        try {
+            return call.get();
+        } catch (RuntimeException error) {
+            return CompletableFuture.failedFuture(error);
+        }
+    }
+
+    private CompletableFuture<Optional<Lock>> submit(Lease lease, long wait) {
         CompletableFuture<Optional<Lock>> future = new CompletableFuture<>();
         try {
-            Lease wanted = new Lease(requests, requests.key(name), Options.nanos(lease));
-            Future<?> waiting = cluster.blocking.submit(() -> acquire(wanted, Options.nanos(wait), future));
+            Future<?> waiting = requests.cluster().blocking.submit(() -> acquire(lease, wait, future));
             future.whenComplete((lock, error) -> waiting.cancel(error != null));
-        } catch (RondoException error) {
-            future.completeExceptionally(error);
         } catch (RejectedExecutionException shutDown) {
             future.completeExceptionally(Cluster.closed());
         }

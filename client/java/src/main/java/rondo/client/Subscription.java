@@ -56,8 +56,11 @@ public final class Subscription<E> implements AutoCloseable {
         }
     }
 
-    /** {@return the next event, as a future} The previous future must be completed or cancelled. */
+    /** {@return the next event, as a future} It fails unless the previous one is completed or cancelled. */
     public synchronized CompletableFuture<E> nextAsync() {
+        if (!promised.isDone()) {
+            return CompletableFuture.failedFuture(stillPromised());
+        }
         var raw = ask();
         CompletableFuture<E> future = new CompletableFuture<>();
         promised = future;
@@ -96,12 +99,16 @@ public final class Subscription<E> implements AutoCloseable {
 
     private synchronized CompletableFuture<FeedEvent<byte[], byte[]>> ask() {
         if (!promised.isDone()) {
-            throw new IllegalStateException("the future of the previous event has not completed");
+            throw stillPromised();
         }
         if (asked == null) {
             asked = follower.cluster.call(false, follower::demand);
         }
         return asked;
+    }
+
+    private static IllegalStateException stillPromised() {
+        return new IllegalStateException("the future of the previous event has not completed");
     }
 
     private synchronized void setAsked(CompletableFuture<FeedEvent<byte[], byte[]>> request) {

@@ -7,6 +7,7 @@ import static rondo.client.AllTests.expectError;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
@@ -43,6 +44,28 @@ final class NodeTests {
             chain.thenAccept(entry -> keys.delete("callback", entry.version())).join();
             expect(Set.of("own"), threads);
             expect(Optional.empty(), keys.get("callback").value());
+        }
+    }
+
+    public void asynchronousMethodsFailTheirFuturesAndNeverThrow() {
+        Codec<String> failing = new Codec<>(text -> HexFormat.of().parseHex(text), Codec.TEXT.decode());
+        try (RondoClient client = connect(RondoClient.builder(address));
+                var watch = registers(client).watch(List.of(Lease.randomId()))) {
+            var keys = client.keyspace("registers", failing, failing).async();
+            for (String key : new String[] {"not hexadecimal", null}) {
+                List<CompletableFuture<?>> calls = List.of(keys.get(key), keys.put(key, ""), keys.delete(key),
+                        keys.put(key, "", Version.NONE), keys.delete(key, Version.NONE), keys.add(key, 1),
+                        keys.putIf(key, "", Condition.absent()), keys.deleteIf(key, Condition.absent()),
+                        keys.batch(key == null ? null : List.of(Op.get(key))), keys.keyPage(key, 0),
+                        keys.update(key, values -> Optional.empty()), keys.tryLock(key, MINUTE, MINUTE),
+                        keys.tryLock("00", MINUTE, null));
+                calls.forEach(call -> expect(true, call.isCompletedExceptionally()));
+            }
+            expectError(ErrorKind.BAD_INPUT, keys.keyPage("", -1)::join);
+            expectError(ErrorKind.BAD_INPUT, keys.keyPage("00".repeat(5000), 0)::join);
+            watch.next();
+            watch.nextAsync();
+            expect(true, watch.nextAsync().isCompletedExceptionally());
         }
     }
 
