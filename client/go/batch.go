@@ -124,12 +124,13 @@ func (c *call) split(open []*operation) (frames []*frame) {
 		op     opcode
 		action byte
 	}
-	last := map[group]*frame{}
+	last, limits := map[group]*frame{}, c.client.limits.Load()
 	for _, o := range open {
 		to := c.client.aimAt(o.token, o.preference)
 		g := group{to.route[0], to.route[0].shardOf(to.vnode), o.op, o.action}
 		f := last[g]
-		if f == nil || len(f.operations) == batchItemsMax || len(f.body) >= batchBytesMax {
+		// A quarter of the limit leaves space for the largest item.
+		if f == nil || len(f.operations) == limits.batchItems || len(f.body) >= limits.frameBodyBytes/4 {
 			f = &frame{to: to, body: le.AppendUint32(c.appendTo(nil, o.op, c.needsTTL(o)), 0)}
 			last[g], frames = f, append(frames, f)
 		}

@@ -23,6 +23,7 @@ type Client struct {
 	settings
 	seeds    []*peer
 	topology atomic.Pointer[topology]
+	limits   atomic.Pointer[nodeLimits]
 	budget   retryBudget
 	hedging  hedgePolicy
 	changers changerPool

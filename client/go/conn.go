@@ -27,6 +27,7 @@ type conn struct {
 	in        *bufio.Reader
 	version   byte
 	clusterID uint64
+	limits    nodeLimits
 	wake      chan struct{}
 	closed    chan struct{}
 
@@ -97,7 +98,7 @@ func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}
 	if c.err != nil {
 		return 0, nil, c.failure(ErrUnreachable, "the connection has ended", nil)
 	}
-	if len(c.unanswered) >= unansweredMax || len(c.out) >= unwrittenBytesMax {
+	if len(c.unanswered) >= c.limits.unanswered || len(c.out) >= unwrittenBytesMax {
 		if c.progress == nil {
 			c.progress = make(chan struct{})
 		}
@@ -188,7 +189,7 @@ func (c *conn) write() {
 
 func (c *conn) read() {
 	for {
-		op, id, body, err := readFrame(c.in)
+		op, id, body, err := readFrame(c.in, c.limits.frameBodyBytes)
 		if err != nil {
 			c.fail(c.lost(err))
 			return

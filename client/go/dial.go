@@ -63,7 +63,7 @@ func (c *conn) greet(shard uint16) error {
 		return err
 	}
 	c.in = bufio.NewReaderSize(c.socket, bufferBytes)
-	op, _, body, err := readFrame(c.in)
+	op, _, body, err := readFrame(c.in, helloReplyBytesMax)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (c *conn) greet(shard uint16) error {
 		return failure(ErrRejected, "connection refused: %s", message)
 	}
 	version, _, shards, _ := d.u8(), d.take(3), d.u16(), d.take(6)
-	clusterID, clock, _, _ := d.u64(), d.u64(), d.take(28), d.text()
+	clusterID, clock, limits, _ := d.u64(), d.u64(), d.nodeLimits(), d.text()
 	t := d.topology()
 	if op != opHello.reply() || d.invalid || version < 1 || version > protocolVersionMax {
 		return fmt.Errorf("%w to HELLO", errInvalid)
@@ -85,8 +85,9 @@ func (c *conn) greet(shard uint16) error {
 	if !client.learn(clusterID, t) && !c.peer.isSeed {
 		return errors.New("the node belongs to another cluster")
 	}
+	client.learnLimits(c.peer, limits)
 	c.peer.shards.Store(uint32(shards))
-	c.version, c.clusterID, c.heardAt = version, clusterID, time.Now()
+	c.version, c.clusterID, c.limits, c.heardAt = version, clusterID, limits, time.Now()
 	c.clock = nodeClock{millis: clock, at: c.heardAt}
 	c.pingedAt = c.heardAt
 	return nil

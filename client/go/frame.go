@@ -89,7 +89,7 @@ func appendFrame(out []byte, op opcode, id, deadline uint32, body []byte) []byte
 }
 
 // readFrame returns the next frame, with a body of its own. A violation of the protocol wraps errInvalid.
-func readFrame(in *bufio.Reader) (op opcode, id uint32, body []byte, err error) {
+func readFrame(in *bufio.Reader, bytesMax int) (op opcode, id uint32, body []byte, err error) {
 	header, err := in.Peek(headerBytes)
 	if err != nil {
 		return 0, 0, nil, err
@@ -99,8 +99,8 @@ func readFrame(in *bufio.Reader) (op opcode, id uint32, body []byte, err error) 
 	if string(header[:3]) != frameStart || le.Uint32(header[12:]) != 0 {
 		return 0, 0, nil, fmt.Errorf("%w: %q is not a frame header; is this rondo's client port?", errInvalid, header)
 	}
-	if length > frameBodyBytesMax {
-		return 0, 0, nil, fmt.Errorf("%w: %d bytes exceed the limit of %d", errInvalid, length, frameBodyBytesMax)
+	if length > uint32(bytesMax) {
+		return 0, 0, nil, fmt.Errorf("%w: %d bytes exceed the limit of %d", errInvalid, length, bytesMax)
 	}
 	_, _ = in.Discard(headerBytes) // cannot fail after Peek
 	body = make([]byte, length)

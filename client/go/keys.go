@@ -40,7 +40,7 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 	for attempt := 1; ; attempt++ {
 		// A cursor is the top 63 bits of a token.
 		to := c.client.aimAt(cursor<<1, preference{failedAt: r.peer()})
-		r = c.client.exchange(ctx, request{opKeys, body, c.deadline, batchItemsMax}, to)
+		r = c.client.exchange(ctx, request{opKeys, body, c.deadline, pageKeys}, to)
 		if err = r.refusal(); err != nil {
 			delay, again := c.client.retryAfter(ctx, err, true, attempt, c.deadline)
 			if again && c.client.sleep(ctx, delay) {
@@ -62,8 +62,8 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 }
 
 func (c *call) checkPrefix(prefix string) *Error {
-	if len(prefix) > keyBytesMax {
-		return failure(ErrBadInput, "a prefix must have at most %d bytes, this one has %d", keyBytesMax, len(prefix))
+	if limit := c.client.limits.Load().keyBytes; len(prefix) > limit {
+		return failure(ErrBadInput, "a prefix must have at most %d bytes, this one has %d", limit, len(prefix))
 	}
 	return c.check(c.keyspace)
 }

@@ -2,16 +2,11 @@ package rondo
 
 import "time"
 
-// Limits of the protocol.
+// Limits of the protocol, besides those that the nodes state.
 const (
-	frameBodyBytesMax = 8 << 20
 	keyspaceBytesMax  = 64
-	keyBytesMax       = 4096
-	valueBytesMax     = 1 << 20
-	contextBytesMax   = 16448
 	userBytesMax      = 64
 	passwordBytesMax  = 256
-	batchItemsMax     = 1024
 	replicasMax       = 16
 	watchKeysMax      = 1024
 	watchKeysBytesMax = 256 << 10
@@ -20,7 +15,10 @@ const (
 
 // Connections.
 const (
-	// Unanswered requests and unwritten bytes per connection. Further callers wait until their timeout.
+	// Largest HELLO_REPLY, and the most that a node may state as a limit. They bound the memory for one reply.
+	helloReplyBytesMax = 8 << 20
+	statedLimitMax     = 256 << 20
+	// Unanswered requests, unless the node allows fewer, and unwritten bytes per connection. Further callers wait.
 	unansweredMax     = 2048
 	unwrittenBytesMax = 1 << 20
 	// Size of the read buffer, and the largest scratch buffer that is kept for reuse.
@@ -40,8 +38,6 @@ const (
 	entrantsMax = 8
 	// Minimum time between two background refreshes of the topology.
 	refreshInterval = 100 * time.Millisecond
-	// Long polls per connection, below the node's limit of 1,024 requests so that pings still pass.
-	pollsPerConnectionMax = 896
 	// Connections for long polls per shard: enough for all watches that a shard accepts.
 	pollConnectionsMax = 32
 )
@@ -58,8 +54,6 @@ const (
 	callsPerRetry    = 5
 	retriesPerSecond = 10
 	retriesSavedMax  = 4096
-	// Bytes of items per batch frame, well below the frame limit.
-	batchBytesMax = frameBodyBytesMax / 4
 	// Frames of one batch that are in flight at once, each with a goroutine.
 	batchFramesMax = 256
 	// Keys per page of a listing.

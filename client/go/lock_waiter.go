@@ -30,7 +30,7 @@ type lockWaiter struct {
 
 func newLockWaiter(l *lease) *lockWaiter {
 	w := &lockWaiter{lease: l, id: randomID(), tail: tailPrefix + l.name}
-	if len(w.tail) > keyBytesMax {
+	if len(w.tail) > l.keyspace.client.limits.Load().keyBytes {
 		w.tail = ""
 	}
 	return w

@@ -88,14 +88,8 @@ func (c *call) prepare(ctx context.Context, o *operation) *Error {
 	if err := c.check(c.keyspace); err != nil {
 		return err
 	}
-	if err := checkKey(o.key); err != nil {
+	if err := c.client.limits.Load().check(o); err != nil {
 		return err
-	}
-	if size := max(len(o.value), len(o.expected)); size > valueBytesMax {
-		return failure(ErrBadInput, "a value must have at most %d bytes, this one has %d", valueBytesMax, size)
-	}
-	if len(o.version) > contextBytesMax {
-		return failure(ErrBadInput, "a version has at most %d bytes, this one has %d", contextBytesMax, len(o.version))
 	}
 	if o.op == opPut || o.op == opDelete {
 		info, err := c.client.keyspaceInfo(ctx, c.keyspace, c.deadline)
@@ -244,11 +238,4 @@ func appendRoutedKey(out []byte, keyspace, key string) []byte {
 func tokenOf(keyspace, key string) uint64 {
 	var onStack [128]byte
 	return xxh3.High128(appendRoutedKey(onStack[:0], keyspace, key))
-}
-
-func checkKey(key string) *Error {
-	if key == "" || len(key) > keyBytesMax {
-		return failure(ErrBadInput, "a key must have 1 to %d bytes, this one has %d", keyBytesMax, len(key))
-	}
-	return nil
 }

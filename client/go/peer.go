@@ -17,6 +17,8 @@ type peer struct {
 	// isRetired is set when the address leaves the topology. Its connections close once they are idle.
 	isRetired atomic.Bool
 	health    health
+	// limits is guarded by the mutex of the client, and zero before the first connection.
+	limits nodeLimits
 
 	mu    sync.Mutex
 	slots map[slotKey]*slot
@@ -45,7 +47,7 @@ func (p *peer) shardOf(vnode int) uint16 { return uint16(vnode % int(max(p.shard
 func (p *peer) pollSlot(shard uint16) *slot {
 	for lane := uint16(1); ; lane++ {
 		s := p.slot(shard, lane)
-		if !s.isDone() || s.conn == nil || s.conn.load() < pollsPerConnectionMax || lane == pollConnectionsMax {
+		if !s.isDone() || s.conn == nil || s.conn.load() < s.conn.limits.polls() || lane == pollConnectionsMax {
 			return s
 		}
 	}

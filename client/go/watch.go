@@ -70,7 +70,7 @@ type watchedKey struct {
 func (w *watch) init(keys []string) *Error {
 	size := 0
 	for _, key := range keys {
-		if err := checkKey(key); err != nil {
+		if err := w.client.limits.Load().checkKey(key); err != nil {
 			return err
 		}
 		w.keys[key], size = &watchedKey{}, size+len(key)

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import FrameType
 
-from adapter import Adapter, Failure
+from adapter import Adapter, Failure, Unsupported
 from real import RealCluster
 from stage import SCENARIOS, Stage
 
@@ -55,6 +55,8 @@ def main() -> int:
                     Stage(adapter, cluster).play(steps)
                     passed += 1
                     print(f"ok     {name} ({time.monotonic() - began:.1f} s)", flush=True)
+                except Unsupported as feature:
+                    print(f"unused {name}: the adapter does not name the feature {feature}", flush=True)
                 except Failure as failure:
                     failed += 1
                     print(f"FAILED {name}\n       {file.name}:{failure}", flush=True)

@@ -18,6 +18,10 @@ class Failure(Exception):
     """The client, or a node, has not behaved as the scenario demands."""
 
 
+class Unsupported(Exception):
+    """The scenario needs an optional feature that the adapter does not name."""
+
+
 class Reply:
     def __init__(self, line: str) -> None:
         self.line = line

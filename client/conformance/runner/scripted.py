@@ -16,6 +16,8 @@ HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
 VNODE_BITS = 10
 RACKS = "xxyyz"
 REGISTERS = 3
+# The limits of a HELLO_REPLY, in their order.
+LIMITS = dict(frame=8 << 20, key=4096, value=1 << 20, context=16448, batch=1024, unanswered=1024, timeout=60_000)
 # The low 32 bits of XXH3-64 of the names n0 to n4.
 NODE_IDS = [0xD91CF0E9, 0xD4B49B94, 0xCCBF4E82, 0xBD1CAC73, 0x777516A1]
 # What follows the first 8 bytes of a refusal that has more than the protocol allows.
@@ -46,7 +48,8 @@ class Node:
 
 
 class ScriptedCluster:
-    def __init__(self, nodes: int, shards: int, version: int, replicas: int, policy: int) -> None:
+    def __init__(self, nodes: int, shards: int, version: int, replicas: int, policy: int, **limits: int) -> None:
+        self.limits = LIMITS | limits
         self.shards, self.version, self.replicas, self.epoch = shards, version, replicas, 1
         self.policies = {keyspace: policy for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": REGISTERS}
         self.requests: list[Request] = []
@@ -205,7 +208,7 @@ class ScriptedCluster:
 
         if name == "HELLO":
             head = (min(self.version, body[1]), request.shard, self.shards, NODE_IDS[request.node], 7, request.clock)
-            limits = struct.pack("<7I", 8 << 20, 4096, 1 << 20, 16448, 1024, 1024, 60_000)
+            limits = struct.pack("<7I", *self.limits.values())
             later = bytes(11 if head[0] > 1 else 0)
             return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + text(f"n{request.node}") + self._topology() + later
         if name == "PING":

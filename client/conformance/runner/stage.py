@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import quote
 
-from adapter import Adapter, Failure, Reply, eventually, fields_of, require, result_of
+from adapter import Adapter, Failure, Reply, Unsupported, eventually, fields_of, require, result_of
 from frames import NAMES, change_id_offset, golden, token_vectors, without_choices
 from real import FOUNDERS, RealCluster
 from scripted import VNODE_BITS, Request, ScriptedCluster
@@ -24,6 +24,7 @@ class Stage:
         self._scripted: ScriptedCluster | None = None
         self._shop: Shop | None = None
         self._rack = ""
+        self._features: list[bytes] = []
         self._variables = {"scenarios": quote(str(SCENARIOS))}
         self._started: dict[str, Future[Reply]] = {}
 
@@ -73,6 +74,9 @@ class Stage:
             case ["connect", *settings]:
                 self._rack = fields_of(settings).get("rack", [b""])[0].decode()
                 self._step(self._expand(f"eventually connect $all {' '.join(settings)} -> ok").split())
+            case ["needs", feature]:
+                if feature.encode() not in self._features:
+                    raise Unsupported(feature)
             case _ if self._scripted:
                 self._scripted_step(self._scripted, words)
             case _:
@@ -179,7 +183,10 @@ class Stage:
         return self._adapter.start(" ".join(command if has_timeout else [*command, f"timeout={TIMEOUT}"]))
 
     def _call(self, command: list[str]) -> Reply:
-        return result_of(self._start(command))
+        reply = result_of(self._start(command))
+        if command[0] == "connect":
+            self._features = reply["feature"]
+        return reply
 
     def _compare(self, reply: Reply, expected: list[str]) -> None:
         said = f"the adapter replied: {reply.line}"

@@ -57,6 +57,7 @@ func main() {
 
 func run(command string, in, out fields) error {
 	if command == "connect" {
+		out["feature"] = []string{"limits"}
 		return connect(in)
 	}
 	keys, key, value := keyspace(in), in.Get("key"), []byte(in.Get("value"))

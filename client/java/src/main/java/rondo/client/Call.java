@@ -64,7 +64,7 @@ final class Call {
         List<Operation> valid = new ArrayList<>(open);
         for (Operation operation : operations) {
             try {
-                operation.validate();
+                operation.validate(cluster.limits);
                 valid.add(operation);
             } catch (RondoException error) {
                 end(operation, Answer.failed(error));
@@ -112,8 +112,9 @@ final class Call {
             Peer first = aim.route().get(0);
             Group group = new Group(first, first.shardOf(aim.vnode()), operation.opcode, operation.action);
             Frame frame = last.get(group);
-            if (frame == null || frame.operations.size() == Limits.BATCH_ITEMS_MAX
-                    || frame.items.size >= Limits.BATCH_BYTES_MAX) {
+            // A quarter of the limit leaves space for the largest item.
+            if (frame == null || frame.operations.size() == cluster.limits.batchItems()
+                    || frame.items.size >= cluster.limits.frameBodyBytes() / 4) {
                 frame = new Frame(aim, new ArrayList<>(1), new Encoder());
                 last.put(group, frame);
                 frames.add(frame);

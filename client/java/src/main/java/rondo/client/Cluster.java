@@ -11,6 +11,7 @@ import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -57,6 +58,8 @@ final class Cluster {
     /** Idle ids for changes of registers. They are reused, because a register remembers only 64. */
     final Deque<Operation.Changer> changers = new ArrayDeque<>();
     volatile boolean isClosed;
+    /** The lowest limits of all nodes, because a retry may go to any. */
+    volatile NodeLimits limits;
     Topology topology;
     long id;
 
@@ -147,6 +150,11 @@ final class Cluster {
         LOG.log(Level.DEBUG,
                 () -> "the topology has epoch " + learnt.epoch + " and " + learnt.members.size() + " nodes");
         return true;
+    }
+
+    void learnLimits(NodeLimits stated) {
+        limits = peers.values().stream().map(peer -> peer.limits).filter(Objects::nonNull)
+                .reduce(stated, NodeLimits::min);
     }
 
     /** Returns null if the member's address is not known. */

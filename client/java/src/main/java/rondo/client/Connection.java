@@ -38,6 +38,7 @@ final class Connection {
 
     final Peer peer;
     long clusterId;
+    NodeLimits limits = NodeLimits.BEFORE_HELLO;
     /** Why the connection is closed, or null. */
     RondoException error;
 
@@ -108,7 +109,7 @@ final class Connection {
     }
 
     boolean canSend() {
-        return isOpen() && unanswered.size() < Limits.UNANSWERED_MAX && out.size < Limits.UNWRITTEN_BYTES_MAX;
+        return isOpen() && unanswered.size() < limits.unanswered() && out.size < Limits.UNWRITTEN_BYTES_MAX;
     }
 
     boolean supports(Opcode opcode) {
@@ -162,7 +163,7 @@ final class Connection {
             }
             transport.read(in);
             int at = 0;
-            for (Frames.Frame frame; error == null && (frame = Frames.next(in, at)) != null; at = frame.end()) {
+            for (Frames.Frame frame; error == null && (frame = Frames.next(in, at, limits)) != null; at = frame.end()) {
                 onFrame(frame);
             }
             in.discard(at);
@@ -311,7 +312,7 @@ final class Connection {
         body.skip(6);
         clusterId = body.u64();
         clock = body.u64();
-        body.skip(28);
+        limits = NodeLimits.decode(body);
         body.text();
         Decoder.require(1 <= agreed && agreed <= VERSION_MAX, "the node has chosen an unknown version");
         // Another cluster may have taken over the address of a member. A seed is the program's own choice.
@@ -322,7 +323,7 @@ final class Connection {
         version = agreed;
         clockAt = heardAt;
         pingedAt = heardAt;
-        peer.onOpened(shards);
+        peer.onOpened(shards, limits);
     }
 
     /** A malformed reply leaves the request unanswered, so that it fails with the connection. */

@@ -70,7 +70,7 @@ final class FeedFollower extends Follower {
 
     FeedFollower(Cluster cluster, Options options, byte[] prefix, FeedOptions wanted) {
         super(cluster, options);
-        Operation.checkPrefix(prefix);
+        NodeLimits.checkSize("prefix", prefix, cluster.limits.keyBytes());
         BigInteger highest = BigInteger.ONE.shiftLeft(128).subtract(BigInteger.ONE);
         BigInteger size = highest.divide(BigInteger.valueOf(wanted.parts)).add(BigInteger.ONE);
         BigInteger first = size.multiply(BigInteger.valueOf(wanted.part));

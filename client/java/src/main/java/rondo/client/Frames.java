@@ -23,7 +23,7 @@ final class Frames {
     }
 
     /** Returns the frame that begins at an offset, or null if it is incomplete. */
-    static Frame next(Encoder in, int at) throws Decoder.Malformed {
+    static Frame next(Encoder in, int at, NodeLimits limits) throws Decoder.Malformed {
         if (in.size - at < HEADER_BYTES) {
             return null;
         }
@@ -33,7 +33,7 @@ final class Frames {
         long length = header.u32();
         int id = (int) header.u32();
         Decoder.require(header.u32() == 0, "a frame has unknown flags");
-        Decoder.require(length <= Limits.FRAME_BODY_BYTES_MAX, "a frame exceeds the limit of 8 MiB");
+        Decoder.require(length <= limits.frameBodyBytes(), "a frame exceeds the node's own limit");
         int end = at + HEADER_BYTES + (int) length;
         if (in.size < end) {
             return null;

@@ -26,7 +26,7 @@ final class Lease {
         this.requests = new Requests<>(keyspace.cluster(), plain, Codec.BYTES, Codec.BYTES);
         this.name = name;
         this.duration = duration;
-        Operation.checkKey(name);
+        requests.cluster().limits.checkKey(name);
         if (duration < Limits.LEASE_MIN || duration > Limits.LEASE_MAX || Arrays.equals(name, FENCE_KEY)) {
             throw new RondoException(
                     ErrorKind.REJECTED, "a lock needs a lease of 2 s to one day, and another name than rondo:fence");

@@ -5,15 +5,10 @@ final class Limits {
     static final long MILLISECOND = 1_000_000;
     static final long SECOND = 1000 * MILLISECOND;
 
-    // Limits of the protocol.
-    static final int FRAME_BODY_BYTES_MAX = 8 << 20;
+    // Limits of the protocol, besides those that the nodes state.
     static final int KEYSPACE_BYTES_MAX = 64;
-    static final int KEY_BYTES_MAX = 4096;
-    static final int VALUE_BYTES_MAX = 1 << 20;
-    static final int CONTEXT_BYTES_MAX = 16448;
     static final int USER_BYTES_MAX = 64;
     static final int PASSWORD_BYTES_MAX = 256;
-    static final int BATCH_ITEMS_MAX = 1024;
     static final int REPLICAS_MAX = 16;
     static final int WATCH_KEYS_MAX = 1024;
     static final int WATCH_KEYS_BYTES_MAX = 256 << 10;
@@ -25,7 +20,12 @@ final class Limits {
     static final int TASKS_PER_TURN_MAX = 1024;
     /** How often the I/O thread checks whether its loop is still borrowed. It stays vacant for up to twice that. */
     static final long VACANCY_CHECK_INTERVAL = 2 * MILLISECOND;
-    /** Unanswered requests and unwritten bytes per connection. Further requests wait until their timeout. */
+    /** Largest HELLO_REPLY, and the most that a node may state as a limit. They bound the memory for one reply. */
+    static final int HELLO_REPLY_BYTES_MAX = 8 << 20;
+    static final int STATED_LIMIT_MAX = 256 << 20;
+    /** The limit of unanswered requests by which long polls are spread over connections that are not open yet. */
+    static final int UNANSWERED_EXPECTED = 1024;
+    /** Unanswered requests, unless the node allows fewer, and unwritten bytes per connection. Further ones wait. */
     static final int UNANSWERED_MAX = 2048;
     static final int UNWRITTEN_BYTES_MAX = 1 << 20;
     /** Bytes per read or write of a socket, and the largest buffer that an idle connection keeps. */
@@ -42,8 +42,6 @@ final class Limits {
     static final long RECONNECT_INTERVAL = SECOND;
     /** Minimum time between two background refreshes of the topology. */
     static final long REFRESH_INTERVAL = 100 * MILLISECOND;
-    /** Long polls per connection, below the node's limit of 1,024 requests so that pings still pass. */
-    static final int POLLS_PER_CONNECTION_MAX = 896;
     /** Connections for long polls per shard: enough for all watches that a shard accepts. */
     static final int POLL_CONNECTIONS_MAX = 32;
 
@@ -56,8 +54,6 @@ final class Limits {
     static final int CALLS_PER_RETRY = 5;
     static final int RETRIES_PER_SECOND = 10;
     static final int RETRIES_SAVED_MAX = 4096;
-    /** Bytes of items per batch frame, well below the frame limit. */
-    static final int BATCH_BYTES_MAX = FRAME_BODY_BYTES_MAX / 4;
     static final int PAGE_KEYS = 1000;
     /** Bounds of the random delay after an update has lost a conflict. They are short, so that it is not starved. */
     static final long CONFLICT_BACKOFF_FIRST = 2 * MILLISECOND;

@@ -30,7 +30,7 @@ final class LockWaiter {
     LockWaiter(Lease lease) {
         this.lease = lease;
         byte[] key = new Encoder().bytes(Codec.utf8("rondo:queue:")).bytes(lease.name).toArray();
-        tail = key.length <= Limits.KEY_BYTES_MAX ? key : null;
+        tail = key.length <= lease.requests.cluster().limits.keyBytes() ? key : null;
     }
 
     /** Returns null if another client still holds the lock after {@code wait}. */

@@ -1,7 +1,5 @@
 package rondo.client;
 
-import static rondo.client.RondoException.check;
-
 import java.util.Locale;
 
 /** A get, put, delete or change on its way through its attempts, alone or in a batch. */
@@ -78,21 +76,11 @@ final class Operation {
         return add;
     }
 
-    static void checkKey(byte[] key) {
-        check(1 <= key.length && key.length <= Limits.KEY_BYTES_MAX, "a key must have 1 to 4096 bytes, not %d",
-                key.length);
-    }
-
-    static void checkPrefix(byte[] prefix) {
-        check(prefix.length <= Limits.KEY_BYTES_MAX, "a prefix must have at most 4096 bytes, not %d", prefix.length);
-    }
-
-    void validate() {
-        checkKey(key);
-        int bytes = Math.max(value == null ? 0 : value.length, expected == null ? 0 : expected.length);
-        check(bytes <= Limits.VALUE_BYTES_MAX, "a value must have at most 1048576 bytes, not %d", bytes);
-        bytes = version.bytes.length;
-        check(bytes <= Limits.CONTEXT_BYTES_MAX, "a version has at most 16448 bytes, not %d", bytes);
+    void validate(NodeLimits limits) {
+        limits.checkKey(key);
+        NodeLimits.checkSize("value", value, limits.valueBytes());
+        NodeLimits.checkSize("value", expected, limits.valueBytes());
+        NodeLimits.checkSize("version", version.bytes, limits.contextBytes());
     }
 
     String label() {

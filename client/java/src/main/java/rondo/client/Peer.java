@@ -14,6 +14,8 @@ final class Peer {
     final Health health = new Health();
     /** 0 while the number is not known. */
     int shards;
+    /** Null before the first connection. */
+    NodeLimits limits;
     /** Set when the address leaves the topology. Its connections close once they are idle. */
     boolean isRetired;
 
@@ -49,7 +51,7 @@ final class Peer {
                 connection.open();
             }
             if (lane == 0 || lane == Limits.POLL_CONNECTIONS_MAX
-                    || connection.load() < Limits.POLLS_PER_CONNECTION_MAX) {
+                    || connection.load() < connection.limits.polls()) {
                 return connection;
             }
         }
@@ -65,8 +67,10 @@ final class Peer {
         }
     }
 
-    void onOpened(int shardsOfNode) {
+    void onOpened(int shardsOfNode, NodeLimits stated) {
         shards = shardsOfNode;
+        limits = stated;
+        cluster.learnLimits(stated);
         health.onAnswer(Opcode.HELLO, now());
         cluster.report(listener -> listener.onConnection(name, true));
     }

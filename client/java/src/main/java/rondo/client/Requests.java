@@ -72,11 +72,11 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
 
     Pending<?, KeyPage<K>> page(K prefix, long cursor) {
         byte[] name = Codec.utf8(options.keyspace());
-        Operation.checkPrefix(key(prefix));
+        NodeLimits.checkSize("prefix", key(prefix), cluster.limits.keyBytes());
         RondoException.check(cursor >= 0, "%d is not the cursor of a page", cursor);
         Encoder body = options.encode(Opcode.KEYS, false).u8(name.length).bytes(name);
         body.u64(cursor).u16(Limits.PAGE_KEYS).sized(key(prefix));
-        var request = new Request<>(Opcode.KEYS, body.toArray(), deadline(), Limits.BATCH_ITEMS_MAX, (in, address) -> {
+        var request = new Request<>(Opcode.KEYS, body.toArray(), deadline(), Limits.PAGE_KEYS, (in, address) -> {
             cluster.noticeEpoch(Receipt.decode(in).epoch(), null);
             long next = in.u64();
             List<byte[]> page = new ArrayList<>();

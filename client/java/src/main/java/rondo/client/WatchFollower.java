@@ -26,7 +26,7 @@ final class WatchFollower extends Follower {
     WatchFollower(Cluster cluster, Options options, List<byte[]> watched, long pollWait) {
         super(cluster, options);
         this.pollWait = pollWait;
-        watched.forEach(Operation::checkKey);
+        watched.forEach(cluster.limits::checkKey);
         watched.forEach(key -> keys.put(ByteBuffer.wrap(key), new WatchedKey()));
         long bytes = keys.keySet().stream().mapToLong(ByteBuffer::capacity).sum();
         boolean fits = !keys.isEmpty() && keys.size() <= Limits.WATCH_KEYS_MAX && bytes <= Limits.WATCH_KEYS_BYTES_MAX;
