@@ -37,8 +37,10 @@ func newLockWaiter(l *lease) *lockWaiter {
 }
 
 func (w *lockWaiter) wait(ctx context.Context) (*Lock, *Error) {
+	var err *Error
 	for began := time.Now(); ctx.Err() == nil; {
-		lock, err := w.step(ctx)
+		var lock *Lock
+		lock, err = w.step(ctx)
 		switch {
 		case lock != nil:
 			return lock, nil
@@ -51,6 +53,12 @@ func (w *lockWaiter) wait(ctx context.Context) (*Lock, *Error) {
 		default:
 			w.pause(ctx)
 		}
+	}
+	if err != nil && err.Kind != ErrLockHeld {
+		// Without an answer, the waiter does not know that another client holds the lock.
+		err = err.withOutcomeUnknown(err.outcomeUnknown)
+		err.cause = ctx.Err()
+		return nil, err
 	}
 	return nil, &Error{Kind: ErrLockHeld, message: "the wait for the lock has ended", cause: ctx.Err()}
 }
@@ -92,6 +100,7 @@ func (w *lockWaiter) step(ctx context.Context) (*Lock, *Error) {
 func (w *lockWaiter) join(ctx context.Context) *Error {
 	// The key must exist before a successor can learn the id.
 	if err := w.keepAlive(); err != nil {
+		w.renewAt = time.Now()
 		return err
 	}
 	for range 2 {

@@ -92,6 +92,7 @@ final class LockWaiter {
         // The key must exist before a successor can learn the id.
         RondoException unwritten = keepAlive();
         if (unwritten != null) {
+            renewAt = now();
             throw unwritten;
         }
         for (int attempt = 0; attempt < 2; attempt++) {
