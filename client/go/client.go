@@ -129,6 +129,15 @@ func (c *Client) learn(clusterID uint64, t *topology) bool {
 	if old != nil && (clusterID != c.clusterID || !t.supersedes(old)) {
 		return clusterID == c.clusterID
 	}
+	if old == nil {
+		c.clusterID = clusterID
+	}
+	c.adopt(t)
+	return true
+}
+
+// adopt needs mu.
+func (c *Client) adopt(t *topology) {
 	t.peers, t.routes = make([]*peer, len(t.members)), make([]atomic.Pointer[routes], len(t.owners))
 	for i, m := range t.members {
 		if m.address == "" {
@@ -147,12 +156,8 @@ func (c *Client) learn(clusterID uint64, t *topology) bool {
 			delete(c.peers, address)
 		}
 	}
-	if old == nil {
-		c.clusterID = clusterID
-	}
 	c.topology.Store(t)
 	c.log.Debug("rondo: new topology", "epoch", t.epoch, "nodes", len(t.members))
-	return true
 }
 
 // noticeEpoch refreshes the topology if a node has replied with a later epoch.

@@ -93,6 +93,10 @@ func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}
 	if c.version < r.op.since() {
 		return 0, nil, c.failure(ErrRejected, "this node is too old for the request: upgrade it", nil)
 	}
+	if (r.op == opChanges || r.op == opWatchGet) && c.clusterID != c.peer.client.clusterID {
+		const message = "the node belongs to another cluster: connect again, and start feeds without a cursor"
+		return 0, nil, c.failure(ErrRejected, message, nil)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {

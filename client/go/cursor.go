@@ -16,7 +16,15 @@ type feedCursor struct {
 	// time applies to all members that are not in behind.
 	time   uint64
 	behind []memberTime
+	// latest is the latest watermark of any shard, or 0. Its shard can tell whether a restore has undone it.
+	latest uint64
+	// listed is the upper half of the token at which a listing continues.
+	listed    uint64
+	isListing bool
 }
+
+// latestEntry takes the place of a node's number in the entry for the latest watermark.
+const latestEntry = 1<<32 - 1
 
 // watermark says that a shard has reported all that it stored up to a time. The zero value is none.
 type watermark struct{ epoch, time uint64 }
@@ -46,13 +54,20 @@ func (c *feedCursor) watermarkOf(id uint32) watermark {
 }
 
 func (c *feedCursor) String() string {
-	out := []byte{1}
+	out, entries := []byte{1}, c.behind
+	if c.latest != 0 {
+		entries = append(slices.Clip(entries), memberTime{latestEntry, c.latest})
+	}
 	for _, field := range [...]uint64{c.clusterID, c.selection, c.floor.epoch, c.floor.time, c.time} {
 		out = le.AppendUint64(out, field)
 	}
-	out = le.AppendUint32(out, uint32(len(c.behind)))
-	for _, m := range c.behind {
+	out = le.AppendUint32(out, uint32(len(entries)))
+	for _, m := range entries {
 		out = le.AppendUint64(le.AppendUint32(out, m.id), m.time)
+	}
+	if c.isListing {
+		out[0] = 2
+		out = le.AppendUint64(le.AppendUint64(out, 0), c.listed)
 	}
 	return hex.EncodeToString(le.AppendUint32(out, uint32(xxh3.Sum64(out))))
 }
@@ -60,10 +75,18 @@ func (c *feedCursor) String() string {
 func parseCursor(text string) (*feedCursor, *Error) {
 	in, err := hex.DecodeString(strings.TrimSpace(text))
 	d := decoder{rest: in}
-	d.require(err == nil && d.u8() == 1)
+	version := d.u8()
+	d.require(err == nil && (version == 1 || version == 2))
 	c := &feedCursor{clusterID: d.u64(), selection: d.u64(), floor: watermark{d.u64(), d.u64()}, time: d.u64()}
 	for range d.count(12) {
-		c.behind = append(c.behind, memberTime{d.u32(), d.u64()})
+		if m := (memberTime{d.u32(), d.u64()}); m.id == latestEntry {
+			c.latest = m.time
+		} else {
+			c.behind = append(c.behind, m)
+		}
+	}
+	if c.isListing = version == 2; c.isListing {
+		_, c.listed = d.u64(), d.u64()
 	}
 	if sum := d.u32(); !d.complete() || sum != uint32(xxh3.Sum64(in[:len(in)-4])) {
 		return nil, failure(ErrBadInput, "the cursor is damaged or does not come from a feed: start without a cursor")

@@ -2,6 +2,7 @@ package rondo
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -78,6 +79,7 @@ type changes struct {
 	digests   map[string]uint64
 	status    byte // 0 for a watch
 	watermark uint64
+	lastKey   string
 }
 
 // failures is the backoff state after consecutive failures. The zero value is none.
@@ -162,8 +164,8 @@ func (f *follower) poll(s *stream, wait time.Duration, filter []byte, onChanges 
 		d := decoder{rest: r.body}
 		c, _, position := changes{epoch: d.u64(), digests: map[string]uint64{}}, d.u8(), d.sized()
 		for range d.count(12) {
-			key := string(d.sized())
-			c.digests[key] = d.u64()
+			c.lastKey = string(d.sized())
+			c.digests[c.lastKey] = d.u64()
 		}
 		if d.u8() != 0 {
 			c.status, c.watermark = d.u8(), d.u64()
@@ -327,6 +329,10 @@ func (f *follower) wait() {
 
 func (s *stream) isFailing() bool { return s.pollFailures.count+s.readFailures.count > 0 }
 
+func (s *stream) isEpochRefused() bool {
+	return s.pollFailures.count > 0 && s.pollFailures.err.Kind == ErrEpochTooOld
+}
+
 // downBy returns the error of a stream that has been failing for the timeout, or in a way that will last.
 func (f *follower) downBy(s *stream, now time.Time) *Error {
 	for _, failed := range [...]failures{s.pollFailures, s.readFailures} {
@@ -346,6 +352,9 @@ func (f *follower) stall(err *Error, now time.Time) *Error {
 	if f.stalledAt = now; err.Kind.retry() == never {
 		f.fatal = err
 		return nil
+	}
+	if slices.ContainsFunc(f.streams, (*stream).isEpochRefused) {
+		f.client.survey(f.ctx)
 	}
 	return err
 }

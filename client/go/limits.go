@@ -111,6 +111,6 @@ const (
 	// Minimum time between two Progress events.
 	progressInterval = 200 * time.Millisecond
 	// A cursor has separate times for at most this many members that lag by more than cursorLag.
-	cursorBehindMax = 8
+	cursorBehindMax = 7
 	cursorLag       = 2000 << 16 // 2 s, in 65,536ths of a millisecond
 )

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -65,12 +66,15 @@ func TestCutOrChangedRepliesNeverPanic(t *testing.T) {
 }
 
 func TestADamagedCursorIsRefused(t *testing.T) {
-	cursor := feedCursor{clusterID: 7, floor: watermark{3, 1}}
+	cursor := feedCursor{clusterID: 7, floor: watermark{3, 1}, latest: 8, listed: 9, isListing: true}
 	cursor.setTimes([]memberTime{{1, 9 * cursorLag}, {2, 5}, {3, 9*cursorLag + 1}})
 	text := cursor.String()
 	parsed, err := parseCursor(text + "\r\n")
 	if err != nil || parsed.watermarkOf(2) != (watermark{3, 5}) || parsed.watermarkOf(3) != (watermark{3, 9 * cursorLag}) {
 		t.Fatal(parsed, err)
+	}
+	if !reflect.DeepEqual(*parsed, cursor) {
+		t.Fatal(parsed)
 	}
 	for i := range text {
 		for _, wrong := range []string{text[:i], text[:i] + string("01"[^text[i]&1]) + text[i+1:]} {

@@ -10,6 +10,7 @@ import time
 from dataclasses import dataclass, field
 
 from frames import BATCH_REPLY, DATA_REPLY, ERROR, NAMES, frame, golden, text, token_vectors
+from scripted_feed import ScriptedFeeds
 
 # An address of this process alone, so that no other program takes over a port that a scenario has closed.
 HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
@@ -52,6 +53,7 @@ class ScriptedCluster:
         self.limits = LIMITS | limits
         self.shards, self.version, self.replicas, self.epoch = shards, version, replicas, 1
         self.policies = {keyspace: policy for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": REGISTERS}
+        self.cluster_id, self.feeds = 7, ScriptedFeeds()
         self.requests: list[Request] = []
         self.violations: list[str] = []
         # By the name of a request: what happens to the next ones, and to all later ones.
@@ -87,6 +89,13 @@ class ScriptedCluster:
         with self._lock:
             self.policies[keyspace] = REGISTERS
             self.epoch += 1
+
+    def replace(self) -> None:
+        """Puts another cluster at the same addresses."""
+        with self._lock:
+            self.cluster_id += 1
+            for connection in [connection for node in self.nodes for connection in node.connections]:
+                shut(connection)
 
     def release(self) -> None:
         """Sends the held replies, the last one first."""
@@ -143,7 +152,9 @@ class ScriptedCluster:
     def _reply(self, connection: socket.socket, request: Request, number: int) -> None:
         script = self.next.get(request.name)
         behaviour = script.pop(0) if script else self.always.get(request.name, ["normal"])
-        opcode, body = self._normal(request)
+        if not (normal := self._normal(request)):
+            return
+        opcode, body = normal
         reply = frame(opcode, number, body)
         match behaviour:
             case ["normal"]:
@@ -193,7 +204,7 @@ class ScriptedCluster:
         if behaviour[-1] in ("close", "cut", "closing"):
             shut(connection)
 
-    def _normal(self, request: Request) -> tuple[int, bytes]:
+    def _normal(self, request: Request) -> tuple[int, bytes] | None:
         """A get finds its own key as the value, a write succeeds, and a listing is empty."""
         name, body = request.name, request.body
         receipt = struct.pack("<QI4B", self.epoch, NODE_IDS[request.node], 3, 2, 2, 1)
@@ -207,7 +218,8 @@ class ScriptedCluster:
             return answer(1, body[at + 6 + keyspace : at + 4 + length]), at + 4 + length
 
         if name == "HELLO":
-            head = (min(self.version, body[1]), request.shard, self.shards, NODE_IDS[request.node], 7, request.clock)
+            node = NODE_IDS[request.node]
+            head = (min(self.version, body[1]), request.shard, self.shards, node, self.cluster_id, request.clock)
             limits = struct.pack("<7I", *self.limits.values())
             later = bytes(11 if head[0] > 1 else 0)
             return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + text(f"n{request.node}") + self._topology() + later
@@ -217,6 +229,10 @@ class ScriptedCluster:
             return 0x43, self._topology()
         if name == "KEYS":
             return 0x51, receipt + bytes(12)
+        if name == "CHANGES":
+            return self.feeds.reply(body, self.epoch, NODE_IDS[request.node] + request.shard)
+        if name == "WATCH_GET":
+            return 0x53, struct.pack("<QQ12x", 1, 1) + found(8)[0]
         if name == "GET":
             return DATA_REPLY, found(8)[0]
         if name in ("PUT", "DELETE"):

@@ -98,6 +98,12 @@ class Stage:
                 nodes.leave(int(node))
             case ["create", keyspace]:
                 nodes.create_registers(keyspace)
+            case ["epoch", epoch]:
+                nodes.epoch = int(epoch)
+            case ["undo", cursor]:
+                nodes.feeds.undo(cursor)
+            case ["replace"]:
+                nodes.replace()
             case ["move", node]:
                 nodes.kill(int(node))
                 nodes.nodes[int(node)] = nodes.listen(int(node))

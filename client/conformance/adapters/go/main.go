@@ -57,7 +57,7 @@ func main() {
 
 func run(command string, in, out fields) error {
 	if command == "connect" {
-		out["feature"] = []string{"limits"}
+		out["feature"] = []string{"limits", "listing"}
 		return connect(in)
 	}
 	keys, key, value := keyspace(in), in.Get("key"), []byte(in.Get("value"))
@@ -109,9 +109,11 @@ func run(command string, in, out fields) error {
 	case "feed":
 		query := rondo.FeedQuery{Prefix: in.Get("prefix"), Cursor: in.Get("cursor"), FromNow: in.Has("now")}
 		query.Part, query.Parts = uint16(number(in, "part")), uint16(number(in, "parts"))
+		query.ListingCursors = in.Has("listing")
 		follow(in, keys.Feed(ctx, query), func(out fields, event rondo.FeedEvent) {
 			names := map[rondo.FeedEventKind]string{
 				rondo.FeedReset: "reset", rondo.FeedLoaded: "loaded", rondo.FeedProgress: "progress",
+				rondo.FeedListing: "listing",
 			}
 			if event.Kind == rondo.FeedKey {
 				addState(out, event.KeyState)

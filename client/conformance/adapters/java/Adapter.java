@@ -50,7 +50,7 @@ public final class Adapter {
         try {
             if (command.equals("connect")) {
                 connect();
-                return "ok feature=limits";
+                return "ok feature=limits feature=listing";
             }
             return run(command, keyspace(), field("key")) ? "ok" + out : "error kind=lock_held changed=nothing";
         } catch (RondoException error) {
@@ -144,6 +144,7 @@ public final class Adapter {
     private FeedOptions feedOptions() {
         FeedOptions start = has("now") ? FeedOptions.FROM_NOW : FeedOptions.LISTING;
         start = has("cursor") ? FeedOptions.resuming(field("cursor")) : start;
+        start = has("listing") ? start.withListingCursors() : start;
         return has("parts") ? start.part(Integer.parseInt(field("part")), Integer.parseInt(field("parts"))) : start;
     }
 
@@ -162,6 +163,8 @@ public final class Adapter {
             add("event", "key");
             add("key", state.key());
             add(state.entry());
+        } else if (event instanceof FeedEvent.Listing<String, String> listing) {
+            out.append(" event=listing cursor=").append(listing.cursor());
         } else if (event instanceof FeedEvent.Loaded<String, String> loaded) {
             out.append(" event=loaded cursor=").append(loaded.cursor());
         } else if (event instanceof FeedEvent.Progress<String, String> progress) {

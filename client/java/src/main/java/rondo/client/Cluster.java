@@ -135,6 +135,11 @@ final class Cluster {
             LOG.log(Level.WARNING, "no node is in the client's rack " + settings.rack);
         }
         id = clusterId;
+        adopt(learnt);
+        return true;
+    }
+
+    void adopt(Topology learnt) {
         topology = learnt;
         routes.clear();
         peers.values().forEach(peer -> peer.isRetired = !peer.isSeed);
@@ -149,7 +154,6 @@ final class Cluster {
         peers.values().removeIf(peer -> peer.isRetired);
         LOG.log(Level.DEBUG,
                 () -> "the topology has epoch " + learnt.epoch + " and " + learnt.members.size() + " nodes");
-        return true;
     }
 
     void learnLimits(NodeLimits stated) {

@@ -112,8 +112,16 @@ final class Connection {
         return isOpen() && unanswered.size() < limits.unanswered() && out.size < Limits.UNWRITTEN_BYTES_MAX;
     }
 
-    boolean supports(Opcode opcode) {
-        return opcode.since <= version;
+    /** Returns why this node must not get a request, or null. */
+    String objection(Request<?> request) {
+        Opcode opcode = request.opcode();
+        if (version < opcode.since) {
+            return "this node is too old for the request: upgrade it";
+        }
+        if ((opcode == Opcode.CHANGES || opcode == Opcode.WATCH_GET) && clusterId != cluster.id) {
+            return "the node belongs to another cluster: connect again, and start feeds without a cursor";
+        }
+        return null;
     }
 
     int load() {

@@ -11,13 +11,20 @@ import java.util.Map;
  * Where a feed resumes. All clients share its text form ("Feed cursors" in docs/spec/wire.md).
  *
  * @param time applies to all members that are not in {@code behind}
+ * @param latest the latest watermark of any shard, or 0; its shard can tell whether a restore has undone it
+ * @param listed the top 63 bits of the token at which a listing continues, or null
  */
-record FeedCursor(long clusterId, long selection, Watermark floor, long time, Map<Long, Long> behind) {
+record FeedCursor(
+        long clusterId, long selection, Watermark floor, long time, Map<Long, Long> behind, long latest, Long listed) {
+    /** Takes the place of a node's number in the entry for the latest watermark. */
+    private static final long LATEST_ENTRY = 0xFFFF_FFFFL;
+
     /** A shard has reported all that it stored up to this time. */
     record Watermark(long epoch, long time) {}
 
     /** Gives a few lagging members entries of their own, so that they do not hold the others back. */
-    static FeedCursor of(long clusterId, long selection, Watermark floor, Map<Long, Long> times) {
+    static FeedCursor of(long clusterId, long selection, Watermark floor, Map<Long, Long> times, long latest,
+            Long listed) {
         List<Map.Entry<Long, Long>> sorted = new ArrayList<>(times.entrySet());
         sorted.sort(Map.Entry.comparingByValue());
         long newest = sorted.get(sorted.size() - 1).getValue();
@@ -27,23 +34,34 @@ record FeedCursor(long clusterId, long selection, Watermark floor, long time, Ma
                 behind.put(member.getKey(), member.getValue());
             }
         }
-        return new FeedCursor(clusterId, selection, floor, sorted.get(behind.size()).getValue(), behind);
+        long time = sorted.get(behind.size()).getValue();
+        return new FeedCursor(clusterId, selection, floor, time, behind, latest, listed);
     }
 
     static FeedCursor parse(String text) {
         try {
             byte[] bytes = HexFormat.of().parseHex(text.strip());
             Decoder in = new Decoder(bytes, 0, bytes.length);
-            Decoder.require(in.u8() == 1, "unknown version");
-            FeedCursor cursor = new FeedCursor(
-                    in.u64(), in.u64(), new Watermark(in.u64(), in.u64()), in.u64(), new LinkedHashMap<>());
+            int version = in.u8();
+            Decoder.require(version == 1 || version == 2, "unknown version");
+            long clusterId = in.u64();
+            long selection = in.u64();
+            Watermark floor = new Watermark(in.u64(), in.u64());
+            long time = in.u64();
+            Map<Long, Long> behind = new LinkedHashMap<>();
             for (int count = in.count(12); count > 0; count--) {
-                cursor.behind.put(in.u32(), in.u64());
+                behind.put(in.u32(), in.u64());
+            }
+            Long latest = behind.remove(LATEST_ENTRY);
+            Long listed = null;
+            if (version == 2) {
+                in.skip(8);
+                listed = in.u64() >>> 1;
             }
             Decoder.require(
                     (int) in.u32() == (int) Xxh3.sum64(Arrays.copyOf(bytes, bytes.length - 4)), "wrong checksum");
             in.finish();
-            return cursor;
+            return new FeedCursor(clusterId, selection, floor, time, behind, latest == null ? 0 : latest, listed);
         } catch (Decoder.Malformed | IllegalArgumentException damage) {
             throw new RondoException(
                     ErrorKind.BAD_INPUT, "the cursor is damaged or does not come from a feed: start without it");
@@ -56,9 +74,15 @@ record FeedCursor(long clusterId, long selection, Watermark floor, long time, Ma
 
     @Override
     public String toString() {
-        Encoder out = new Encoder().u8(1).u64(clusterId).u64(selection).u64(floor.epoch).u64(floor.time).u64(time);
-        out.u32(behind.size());
+        Encoder out = new Encoder().u8(listed == null ? 1 : 2).u64(clusterId).u64(selection);
+        out.u64(floor.epoch).u64(floor.time).u64(time).u32(behind.size() + (latest == 0 ? 0 : 1));
         behind.forEach((node, lagging) -> out.u32(node).u64(lagging));
+        if (latest != 0) {
+            out.u32(LATEST_ENTRY).u64(latest);
+        }
+        if (listed != null) {
+            out.u64(0).u64(listed << 1);
+        }
         return HexFormat.of().formatHex(out.u32(Xxh3.sum64(out.toArray())).toArray());
     }
 }

@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.function.Predicate;
+import java.util.stream.Collectors;
 import rondo.client.FeedCursor.Watermark;
 
 /**
@@ -30,10 +31,15 @@ final class FeedFollower extends Follower {
     private static final int EXPIRED = 3;
     private static final int RECREATED = 4;
 
+    // Where the tokens begin, counted from the end of the selection.
+    private static final int FIRST_TOKEN = 32;
+    private static final int LAST_TOKEN = 16;
+
     private enum Stage { STARTING, LISTING, FOLLOWING }
 
     /** The encoded keyspace, prefix and token range. */
     private final byte[] selection;
+    private final boolean hasListingCursors;
     private final long createdAt = EventLoop.now();
     /** The digests of recently read keys, the oldest first. */
     private final Map<ByteBuffer, Digests> states = new LinkedHashMap<>();
@@ -43,6 +49,15 @@ final class FeedFollower extends Follower {
     private FeedCursor resume;
     /** A watermark that all members of one epoch have reached. */
     private Watermark floor = new Watermark(0, 0);
+    private ReplicaSets sets;
+    /** The latest watermark of any shard. */
+    private long latest;
+    /** The latest watermark of the cursor, until the shard that has signed it has accepted it. */
+    private long unconfirmed;
+    /** The top 63 bits of the token up to which the listing is complete. */
+    private long listed;
+    /** When the members are next asked whether they have the epoch of the cursor. */
+    private long surveyAt;
     private boolean hasAdvanced;
     private long progressAt;
 
@@ -58,6 +73,10 @@ final class FeedFollower extends Follower {
         Watermark done;
         /** The epoch of the last complete reply. Long polls would delay the first one of an epoch. */
         long completeIn;
+        boolean hasReplied;
+        /** They are to a listing what the watermarks are to changes, as the top 63 bits of tokens. */
+        long listedAhead;
+        long listedDone;
 
         FeedStream(int member, ShardId id, boolean isListing, Watermark start) {
             super(member, id.shard);
@@ -78,11 +97,16 @@ final class FeedFollower extends Follower {
         Encoder out = new Encoder().sized(Codec.utf8(options.keyspace())).sized(prefix);
         List.of(first, last).forEach(token -> out.u64(token.longValue()).u64(token.shiftRight(64).longValue()));
         selection = out.toArray();
+        hasListingCursors = wanted.hasListingCursors;
         resume = wanted.cursor;
         if (resume == null) {
             restart(wanted.lists);
         } else {
             floor = resume.floor();
+            latest = resume.latest();
+            unconfirmed = latest;
+            stage = resume.listed() == null ? Stage.FOLLOWING : Stage.LISTING;
+            listed = Objects.requireNonNullElse(resume.listed(), 0L);
         }
     }
 
@@ -93,11 +117,12 @@ final class FeedFollower extends Follower {
             fatal = new RondoException(ErrorKind.REJECTED, reason);
             return null;
         }
-        if (cluster.topology.epoch < floor.epoch()) {
-            // The cursor comes from a client with a later topology.
-            cluster.refreshSoon(null);
-            isDue(now + Limits.REFRESH_INTERVAL, now);
+        if (resume != null && cluster.topology.epoch < floor.epoch()) {
+            survey(now);
             return now - createdAt < options.timeout() ? null : RondoException.refusal(ErrorKind.EPOCH_TOO_OLD);
+        }
+        if (routed != null && cluster.topology.epoch < routed.epoch) {
+            restart(true);
         }
         if (reroute()) {
             createStreams();
@@ -110,12 +135,15 @@ final class FeedFollower extends Follower {
         Set<Integer> down = new HashSet<>();
         for (FeedStream stream : feedStreams()) {
             RondoException error = downBy(stream, now);
-            stalled = error != null && down.add(stream.member) && down.size() > copies / 2 ? error : stalled;
+            if (error != null) {
+                down.add(stream.member);
+                stalled = error;
+            }
             if (stream.unread.isEmpty() && mayPoll(stream, now)) {
                 pollFeed(stream);
             }
         }
-        return stalled;
+        return sets.tolerate(down) ? null : stalled;
     }
 
     @Override
@@ -131,11 +159,30 @@ final class FeedFollower extends Follower {
         return true;
     }
 
+    /** The client's topology is older than the cursor: it is outdated, or the cluster was restored. */
+    private void survey(long now) {
+        if (!isDue(surveyAt, now)) {
+            return;
+        }
+        surveyAt = Long.MAX_VALUE;
+        Survey.start(cluster, hasMajority -> {
+            surveyAt = EventLoop.now() + Limits.RECONNECT_INTERVAL;
+            if (hasMajority && fatal == null && resume != null && cluster.topology.epoch < floor.epoch()) {
+                restart(true);
+            }
+            turnSoon();
+        });
+    }
+
     private void restart(boolean withListing) {
         dropStreams(stream -> true);
         stage = Stage.STARTING;
         lists = withListing;
         routed = null;
+        resume = null;
+        latest = 0;
+        unconfirmed = 0;
+        listed = 0;
         states.clear();
         statesBytes = 0;
         if (lists) {
@@ -148,6 +195,7 @@ final class FeedFollower extends Follower {
         Map<ShardId, Watermark> known = new HashMap<>();
         feedStreams().stream().filter(stream -> !stream.isListing).forEach(stream -> known.put(stream.id, stream.done));
         dropStreams(stream -> true);
+        sets = new ReplicaSets(routed, copies, tokenAt(FIRST_TOKEN), tokenAt(LAST_TOKEN));
         for (int member = 0; member < routed.members.size(); member++) {
             for (int shard = 0; shard < shardsOf(member); shard++) {
                 ShardId id = new ShardId(routed.members.get(member).id(), shard, shardsOf(member));
@@ -156,6 +204,7 @@ final class FeedFollower extends Follower {
             }
         }
         resume = null;
+        unconfirmed = feedStreams().stream().anyMatch(this::mustConfirm) ? unconfirmed : 0;
         if (stage == Stage.LISTING) {
             addListings();
         }
@@ -196,11 +245,11 @@ final class FeedFollower extends Follower {
                 addListings();
             }
         }
-        if (stage == Stage.LISTING
-                && mayLeaveOut(stream -> stream.isListing && (stream.completeIn == 0 || !stream.unread.isEmpty()))) {
-            stage = Stage.FOLLOWING;
-            dropStreams(stream -> ((FeedStream) stream).isListing);
-            events.add(new FeedEvent.Loaded<>(cursor()));
+        if (unconfirmed != 0 && feedStreams().stream().anyMatch(stream -> mustConfirm(stream) && !stream.isFailing())) {
+            return;
+        }
+        if (stage == Stage.LISTING) {
+            advanceListing();
         }
         if (stage == Stage.FOLLOWING && hasAdvanced && isDue(progressAt, now)) {
             hasAdvanced = false;
@@ -209,25 +258,72 @@ final class FeedFollower extends Follower {
         }
     }
 
-    /**
-     * True if the streams that match are all failing, and belong to so few members that each majority of a key's
-     * replicas includes another one.
-     */
+    private void advanceListing() {
+        // A resumed listing must not end before the shards could refuse its cursor.
+        if (mayLeaveOut(stream -> stream.isListing && (stream.completeIn == 0 || !stream.unread.isEmpty()))
+                && mayLeaveOut(stream -> !stream.isListing && !stream.hasReplied)) {
+            stage = Stage.FOLLOWING;
+            dropStreams(stream -> ((FeedStream) stream).isListing);
+            events.add(new FeedEvent.Loaded<>(cursor()));
+            return;
+        }
+        Map<Integer, Long> progress = new HashMap<>();
+        boolean hasMoved = false;
+        for (FeedStream stream : feedStreams()) {
+            if (stream.isListing) {
+                if (stream.unread.isEmpty() && stream.listedDone != stream.listedAhead) {
+                    stream.listedDone = stream.listedAhead;
+                    hasMoved = true;
+                }
+                progress.merge(stream.member, stream.listedDone, Math::min);
+            }
+        }
+        long reached = hasMoved ? sets.reached(progress::get) : listed;
+        if (listed < reached && reached < Long.MAX_VALUE) {
+            listed = reached;
+            if (hasListingCursors) {
+                events.add(new FeedEvent.Listing<>(cursor()));
+            }
+        }
+    }
+
+    /** True if the shard of a stream has signed the unconfirmed watermark. */
+    private boolean mustConfirm(FeedStream stream) {
+        return unconfirmed != 0 && !stream.isListing && (short) unconfirmed == (short) (stream.id.node + stream.shard);
+    }
+
+    /** True if the streams that match are all failing, and the feed can do without their members. */
     private boolean mayLeaveOut(Predicate<FeedStream> matches) {
         List<FeedStream> open = feedStreams().stream().filter(matches).toList();
         return open.stream().allMatch(Stream::isFailing)
-                && open.stream().map(stream -> stream.member).distinct().count() <= copies / 2;
+                && sets.tolerate(open.stream().map(stream -> stream.member).collect(Collectors.toSet()));
+    }
+
+    /** Returns the upper half of a token of the selection. */
+    private long tokenAt(int fromEnd) {
+        return Decoder.number(selection, selection.length - fromEnd + 8, 8);
     }
 
     private void pollFeed(FeedStream stream) {
         int bytes = Math.min(
                 Math.max(Limits.FEED_BYTES / streams.size(), Limits.FEED_REPLY_BYTES_MIN), Limits.FEED_REPLY_BYTES_MAX);
         Encoder filter = new Encoder().u8(2).bytes(selection);
+        int first = filter.size - FIRST_TOKEN;
+        int last = filter.size - LAST_TOKEN;
         filter.u32(stream.id.node).u16(stream.shard).u16(stream.id.shards).u32(bytes);
         if (stream.isListing) {
+            if (stream.position.length == 0 && tokenAt(FIRST_TOKEN) >>> 1 < listed) {
+                filter.set(first, 0, 8);
+                filter.set(first + 8, listed << 1, 8);
+            }
             if (stream.completeIn == 0) {
                 poll(stream, 0, filter.u8(2), changes -> onChanges(stream, changes, false));
             }
+        } else if (mustConfirm(stream)) {
+            // Only the status of the reply counts, so the request selects a single token.
+            System.arraycopy(filter.array, first, filter.array, last, last - first);
+            filter.u8(3).u64(floor.epoch()).u64(unconfirmed).u64(floor.time());
+            poll(stream, 0, filter, changes -> onChanges(stream, changes, false));
         } else if (stream.ahead == null) {
             poll(stream, Limits.BACKOFF_FIRST, filter.u8(1), changes -> {
                 if (stage == Stage.STARTING) {
@@ -247,14 +343,12 @@ final class FeedFollower extends Follower {
     private void onChanges(FeedStream stream, Changes changes, boolean isFirst) {
         switch (changes.status()) {
             case PARTIAL, COMPLETE -> {
-                stream.completeIn = changes.status() == COMPLETE && !isFirst ? changes.epoch() : stream.completeIn;
-                stream.ahead =
-                        changes.watermark() != 0 ? new Watermark(changes.epoch(), changes.watermark()) : stream.ahead;
-                changes.digests().forEach((key, digest) -> {
-                    Digests known = states.get(key);
-                    boolean isKnown = known != null && (stream.isListing || known.stored == digest);
-                    notify(stream, key, stream.isListing ? null : digest, isKnown);
-                });
+                if (mustConfirm(stream)) {
+                    unconfirmed = 0;
+                    stream.position = new byte[0];
+                } else {
+                    accept(stream, changes, isFirst);
+                }
             }
             case EXPIRED -> restart(true);
             case RECREATED ->
@@ -265,10 +359,32 @@ final class FeedFollower extends Follower {
         }
     }
 
+    private void accept(FeedStream stream, Changes changes, boolean isFirst) {
+        stream.hasReplied = true;
+        if (changes.watermark() != 0) {
+            stream.ahead = new Watermark(changes.epoch(), changes.watermark());
+            latest = Math.max(latest, changes.watermark());
+        }
+        changes.digests().forEach((key, digest) -> {
+            Digests known = states.get(key);
+            boolean isKnown = known != null && (stream.isListing || known.stored == digest);
+            notify(stream, key, stream.isListing ? null : digest, isKnown);
+        });
+        if (changes.status() == COMPLETE && !isFirst) {
+            stream.completeIn = changes.epoch();
+            stream.listedAhead = Long.MAX_VALUE;
+        } else if (stream.isListing) {
+            changes.digests().keySet().stream().reduce((earlier, later) -> later)
+                    .ifPresent(key -> stream.listedAhead = Xxh3.high128(options.routedKey(key.array())) >>> 1);
+        }
+    }
+
     private String cursor() {
         Map<Long, Long> times = new HashMap<>();
-        feedStreams().forEach(stream -> times.merge(stream.id.node, stream.done.time(), Math::min));
-        return FeedCursor.of(cluster.id, Xxh3.sum64(selection), floor, times).toString();
+        feedStreams().stream().filter(stream -> !stream.isListing)
+                .forEach(stream -> times.merge(stream.id.node, stream.done.time(), Math::min));
+        return FeedCursor.of(cluster.id, Xxh3.sum64(selection), floor, times, unconfirmed != 0 ? unconfirmed : latest,
+                stage == Stage.LISTING ? listed : null).toString();
     }
 
     private List<FeedStream> feedStreams() {

@@ -5,20 +5,22 @@ import java.util.Objects;
 /** Where a feed starts, and which part of the keys it covers. It is immutable. */
 public final class FeedOptions {
     /** Lists all keys, and then follows their changes. */
-    public static final FeedOptions LISTING = new FeedOptions(true, null, 0, 1);
+    public static final FeedOptions LISTING = new FeedOptions(true, null, 0, 1, false);
     /** Skips the listing. The feed covers the writes after its first {@link FeedEvent.Progress}. */
-    public static final FeedOptions FROM_NOW = new FeedOptions(false, null, 0, 1);
+    public static final FeedOptions FROM_NOW = new FeedOptions(false, null, 0, 1, false);
 
     final boolean lists;
     final FeedCursor cursor;
     final int part;
     final int parts;
+    final boolean hasListingCursors;
 
-    private FeedOptions(boolean lists, FeedCursor cursor, int part, int parts) {
+    private FeedOptions(boolean lists, FeedCursor cursor, int part, int parts, boolean hasListingCursors) {
         this.lists = lists;
         this.cursor = cursor;
         this.part = part;
         this.parts = parts;
+        this.hasListingCursors = hasListingCursors;
     }
 
     /**
@@ -27,7 +29,7 @@ public final class FeedOptions {
      * @param cursor of a feed with the same keyspace, prefix and part
      */
     public static FeedOptions resuming(String cursor) {
-        return new FeedOptions(true, FeedCursor.parse(Objects.requireNonNull(cursor)), 0, 1);
+        return new FeedOptions(true, FeedCursor.parse(Objects.requireNonNull(cursor)), 0, 1, false);
     }
 
     /**
@@ -39,6 +41,11 @@ public final class FeedOptions {
     public FeedOptions part(int index, int count) {
         boolean isPart = 0 <= index && index < count && count <= 0xFFFF;
         RondoException.check(isPart, "there is no part %s: parts are counted from 0", index + " of " + count);
-        return new FeedOptions(lists, cursor, index, count);
+        return new FeedOptions(lists, cursor, index, count, hasListingCursors);
+    }
+
+    /** {@return these options with {@link FeedEvent.Listing} events, from which a long listing can resume} */
+    public FeedOptions withListingCursors() {
+        return new FeedOptions(lists, cursor, part, parts, true);
     }
 }

@@ -67,6 +67,10 @@ abstract class Follower {
         boolean isFailing() {
             return pollFailures.count + readFailures.count > 0;
         }
+
+        boolean isEpochRefused() {
+            return pollFailures.count > 0 && pollFailures.error.kind() == ErrorKind.EPOCH_TOO_OLD;
+        }
     }
 
     /** A replica's report that it has stored a key. Without a digest, a read at any replica resolves it. */
@@ -212,7 +216,7 @@ abstract class Follower {
         events.add(new KeyState<>(key.array().clone(), state.answer.entry(Codec.BYTES)));
     }
 
-    private void turnSoon() {
+    final void turnSoon() {
         if (isTurnDue) {
             return;
         }
@@ -241,6 +245,9 @@ abstract class Follower {
         } else if (stalled != null && now - stalledAt >= options.timeout()) {
             stalledAt = now;
             fatal = stalled.isRetryable() ? null : stalled;
+            if (streams.stream().anyMatch(Stream::isEpochRefused)) {
+                Survey.start(cluster, hasMajority -> turnSoon());
+            }
             demand.completeExceptionally(stalled);
         } else if (wake != Long.MAX_VALUE) {
             timer = cluster.loop.schedule(wake, this::turnSoon);

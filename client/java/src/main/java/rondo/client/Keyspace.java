@@ -278,6 +278,9 @@ public final class Keyspace<K, V> {
                     if (event instanceof KeyState<byte[], byte[]> state) {
                         return decode(state);
                     }
+                    if (event instanceof FeedEvent.Listing<byte[], byte[]> listing) {
+                        return new FeedEvent.Listing<>(listing.cursor());
+                    }
                     if (event instanceof FeedEvent.Loaded<byte[], byte[]> loaded) {
                         return new FeedEvent.Loaded<>(loaded.cursor());
                     }

@@ -100,7 +100,7 @@ final class Limits {
     /** Minimum time between two progress events. */
     static final long PROGRESS_INTERVAL = 200 * MILLISECOND;
     /** A cursor has separate times for at most this many members that lag by more than {@link #CURSOR_LAG}. */
-    static final int CURSOR_BEHIND_MAX = 8;
+    static final int CURSOR_BEHIND_MAX = 7;
     /** Two seconds, in 65,536ths of a millisecond. */
     static final long CURSOR_LAG = 2000L << 16;
 

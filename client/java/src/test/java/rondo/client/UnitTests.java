@@ -58,8 +58,10 @@ final class UnitTests {
 
     public void aDamagedCursorIsRefused() {
         long late = 9 * Limits.CURSOR_LAG;
-        String text =
-                FeedCursor.of(7, 8, new FeedCursor.Watermark(3, 1), Map.of(1L, late, 2L, 5L, 3L, late + 1)).toString();
+        Map<Long, Long> times = Map.of(1L, late, 2L, 5L, 3L, late + 1);
+        FeedCursor cursor = FeedCursor.of(7, 8, new FeedCursor.Watermark(3, 1), times, late + 2, Long.MAX_VALUE - 1);
+        String text = cursor.toString();
+        expect(cursor, FeedCursor.parse(text));
         expect(new FeedCursor.Watermark(3, 5), FeedCursor.parse(text + "\r\n").watermarkOf(2));
         expect(new FeedCursor.Watermark(3, late), FeedCursor.parse(text).watermarkOf(3));
         IntStream.range(0, text.length()).forEach(i -> {
