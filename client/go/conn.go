@@ -65,6 +65,14 @@ type reply struct {
 	err  *Error
 }
 
+// since returns the first protocol version that has the request with its options.
+func (r request) since() byte {
+	if r.op.isWrite() && r.body[2] == expiryTime {
+		return 4
+	}
+	return r.op.since()
+}
+
 // send queues a request, and may wait while the connection is full. After an error nothing was sent.
 func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWait bool) (uint32, *Error) {
 	for {
@@ -90,7 +98,7 @@ func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWai
 
 // trySend queues a request, unless it returns an error or a channel on which to wait for capacity.
 func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}, *Error) {
-	if c.version < r.op.since() {
+	if c.version < r.since() {
 		return 0, nil, c.failure(ErrRejected, "this node is too old for the request: upgrade it", nil)
 	}
 	if (r.op == opChanges || r.op == opWatchGet) && c.clusterID != c.peer.client.clusterID {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	protocolVersionMax = 3
+	protocolVersionMax = 4
 	clientName         = "rondo-go/0.2.0"
 )
 

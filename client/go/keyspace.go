@@ -63,6 +63,9 @@ func (k *Keyspace) PutIf(
 	ctx context.Context, key string, value []byte, condition Condition, options ...Option,
 ) (Change, error) {
 	c := k.begin(ctx, options)
+	if c.keepsExpiry && condition.kind != ifAbsent {
+		return c.putKeepingExpiry(ctx, key, value, condition).change()
+	}
 	return c.perform(ctx, condition.change(key, actionPut, value)).change()
 }
 

@@ -16,8 +16,11 @@ type options struct {
 	timeout     time.Duration
 	ttl         time.Duration
 	hasTTL      bool
-	version     Version
-	repeatable  bool
+	keepsExpiry bool
+	// expiresAt replaces ttl unless it is 0. It has milliseconds since 1970.
+	expiresAt  uint64
+	version    Version
+	repeatable bool
 }
 
 // Level is the number of replicas that must answer: 1 to 250, or one of the constants. 0 is the keyspace's default.
@@ -28,6 +31,12 @@ const (
 	One    Level = 253
 	Quorum Level = 254
 	All    Level = 255
+)
+
+// The kinds of expiry in the options of a request.
+const (
+	expiryTTL  = 1
+	expiryTime = 2
 )
 
 // Forever is the [TTL] of a value that does not expire, even if its keyspace has a default TTL.
@@ -64,6 +73,14 @@ func TTL(ttl time.Duration) Option {
 	return func(o options) options { o.ttl, o.hasTTL = ttl, true; return o }
 }
 
+// KeepExpiry gives the value of [Keyspace.Update] or [Keyspace.PutIf] the expiry time of the one that it replaces, or
+// none if that has none. A [TTL] then applies only if the key is absent. Other calls ignore the option.
+//
+// It costs PutIf a read. Nodes of version 0.2.0 cannot keep an expiry: the call fails with [ErrRejected].
+func KeepExpiry() Option {
+	return func(o options) options { o.keepsExpiry = true; return o }
+}
+
 // Replacing makes a put or delete replace exactly the values that version covers. If a register has changed since,
 // the write fails with [ErrBadContext].
 func Replacing(version Version) Option {
@@ -79,6 +96,16 @@ func Repeatable() Option {
 func (o options) with(more []Option) options {
 	for _, option := range more {
 		o = option(o)
+	}
+	return o
+}
+
+// replacing returns the options for a write in place of what was read.
+func (o options) replacing(read Entry) options {
+	if o.keepsExpiry && read.Found() {
+		if o.hasTTL, o.ttl, o.expiresAt = true, Forever, math.MaxUint64; !read.ExpiresAt.IsZero() {
+			o.expiresAt = uint64(read.ExpiresAt.UnixMilli())
+		}
 	}
 	return o
 }
@@ -112,9 +139,12 @@ func (o options) appendTo(out []byte, op opcode, hasTTL bool) []byte {
 	if !hasTTL {
 		return append(out, byte(level), o.quorum, 0, 0, 0, 0, 0, 0)
 	}
+	if o.expiresAt != 0 {
+		return le.AppendUint64(append(out, byte(level), o.quorum, expiryTime, 0, 0, 0, 0, 0), o.expiresAt)
+	}
 	millis := uint64((o.ttl-1)/time.Millisecond + 1)
 	if o.ttl == Forever {
 		millis = math.MaxUint64
 	}
-	return le.AppendUint64(append(out, byte(level), o.quorum, 1, 0, 0, 0, 0, 0), millis)
+	return le.AppendUint64(append(out, byte(level), o.quorum, expiryTTL, 0, 0, 0, 0, 0), millis)
 }

@@ -47,17 +47,56 @@ func (k *Keyspace) Update(
 		} else if info.policy == registers && !read.Found() {
 			write.op, write.action, write.condition = opChange, actionPut, ifAbsent
 		}
-		c.began = time.Now()
-		if written := c.perform(ctx, write); written.err != nil {
+		if written := c.replace(ctx, read.Entry, write); written.err != nil {
 			return nil, written.err
 		} else if written.status != statusConflict {
 			return value, nil
 		}
-		delay := rand.N(doubled(conflictBackoffFirst, conflicts, conflictBackoffMax))
-		if time.Until(c.deadline) <= delay || !c.client.sleep(ctx, delay) {
-			return nil, &Error{Kind: ErrBusy, message: "other clients keep changing the key", cause: timeoutCause(ctx)}
+		if err := c.pauseAfter(ctx, conflicts); err != nil {
+			return nil, err
 		}
 	}
+}
+
+// putKeepingExpiry reads the expiry time of a register, and writes with it if the version is unchanged.
+func (c *call) putKeepingExpiry(ctx context.Context, key string, value []byte, condition Condition) answer {
+	for conflicts := 0; ; conflicts++ {
+		c.began = time.Now()
+		read := c.perform(ctx, operation{op: opGet, key: key})
+		unchanged := IfVersion(read.Version)
+		switch {
+		case read.err != nil:
+			return read
+		case condition.kind == ifUnchanged:
+			// If the caller's version is still current, it is the one that was read.
+			return c.replace(ctx, read.Entry, condition.change(key, actionPut, value))
+		case condition.kind == ifValue && (!read.Found() || !bytes.Equal(read.Value(), condition.expected)):
+			return answer{Entry: read.Entry, status: statusConflict}
+		case !read.Found():
+			unchanged = IfAbsent()
+		}
+		written := c.replace(ctx, read.Entry, unchanged.change(key, actionPut, value))
+		if written.status != statusConflict {
+			return written
+		}
+		if err := c.pauseAfter(ctx, conflicts); err != nil {
+			return answer{err: err}
+		}
+	}
+}
+
+// replace takes a copy of the call, because the expiry of one read must not apply to the next.
+func (c call) replace(ctx context.Context, read Entry, write operation) answer {
+	c.options, c.began = c.replacing(read), time.Now()
+	return c.perform(ctx, write)
+}
+
+func (c *call) pauseAfter(ctx context.Context, conflicts int) *Error {
+	delay := rand.N(doubled(conflictBackoffFirst, conflicts, conflictBackoffMax))
+	if time.Until(c.deadline) <= delay || !c.client.sleep(ctx, delay) {
+		return &Error{Kind: ErrBusy, message: "other clients keep changing the key", cause: timeoutCause(ctx)}
+	}
+	return nil
 }
 
 func distinct(values [][]byte) (result [][]byte) {

@@ -46,7 +46,7 @@ class Command:
         )
         client.ping()
         clients.append(client)
-        return iter([])
+        yield "feature", "keep_expiry"
 
     def run(self, name: str) -> Fields:
         level: Any = self.text("level") or None
@@ -59,6 +59,7 @@ class Command:
             repeatable="repeatable" in self.fields,
         )
         key, value, context = self.field("key") or b"", self.field("value"), self.field("context")
+        expiry: Any = {"ttl": self.seconds("ttl"), "keep_expiry": "keep_expiry" in self.fields}
         match name:
             case "get":
                 yield from fields_of(client.read(key))
@@ -67,7 +68,7 @@ class Command:
             case "delete":
                 client.delete(key, context=context)
             case "cas":
-                change = client.compare_and_set(key, self.field("expected"), value)
+                change = client.compare_and_set(key, self.field("expected"), value, **expiry)
                 yield "applied", int(change.applied)
                 if not change and change.value is not None:
                     yield "value", change.value
@@ -75,7 +76,7 @@ class Command:
                 yield "sum", client.add(key, int(self.text("amount")))
             case "append":
                 item = self.fields["item"]
-                client.update(key, lambda values: b" ".join(sorted(set(b" ".join(values + item).split()))))
+                client.update(key, lambda values: b" ".join(sorted(set(b" ".join(values + item).split()))), **expiry)
             case "batch":
                 yield from self.batch(client)
             case "keys":

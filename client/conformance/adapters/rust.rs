@@ -116,7 +116,7 @@ impl Command {
         Ok(())
     }
 
-    async fn connect(&self) -> Result<(), Failure> {
+    async fn connect(&mut self) -> Result<(), Failure> {
         *self.state() = State::default();
         let mut login =
             self.field("user").map_or(Login::anonymous(), |_| Login::new(self.text("user"), self.text("password")));
@@ -127,6 +127,7 @@ impl Command {
         let client = Client::connect_as(login, &addresses).await?;
         client.set_rack(self.text("rack"));
         self.state().client = Some(client);
+        self.add("feature", "keep_expiry");
         Ok(())
     }
 
@@ -145,6 +146,7 @@ impl Command {
             .timeout(self.millis("timeout").unwrap_or(Duration::from_secs(5)))
             .ttl(self.millis("ttl"))
             .context(Context::from_bytes(self.field("context").unwrap_or_default()))
+            .keep_expiry(self.field("keep_expiry").is_some())
             .repeatable(self.field("repeatable").is_some())
     }
 

@@ -126,6 +126,10 @@ class Stage:
             case ["apart", name, millis]:
                 first, second = self._requests(name)[-2:]
                 require(second.clock - first.clock >= int(millis) - 1, f"{second.clock - first.clock} ms apart")
+            case ["expiry", name, kind, millis]:
+                body = self._requests(name)[-1].body
+                expiry = body[2], int.from_bytes(body[8:16], "little")
+                require(expiry == (int(kind), int(millis)), f"its kind and its milliseconds were {expiry}")
             case ["deadline", name, millis]:
                 request = self._requests(name)[-1]
                 left = (int.from_bytes(request.body[4:8], "little") - request.clock) % 2**32

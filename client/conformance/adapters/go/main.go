@@ -57,7 +57,7 @@ func main() {
 
 func run(command string, in, out fields) error {
 	if command == "connect" {
-		out["feature"] = []string{"limits", "listing"}
+		out["feature"] = []string{"keep_expiry", "limits", "listing"}
 		return connect(in)
 	}
 	keys, key, value := keyspace(in), in.Get("key"), []byte(in.Get("value"))
@@ -151,10 +151,11 @@ func keyspace(in fields) *rondo.Keyspace {
 	level += rondo.Level(number(in, "level"))
 	options := []rondo.Option{rondo.R(level), rondo.W(level)}
 	for name, option := range map[string]rondo.Option{
-		"strict":     rondo.Strict(),
-		"repeatable": rondo.Repeatable(),
-		"timeout":    rondo.Timeout(millis(in, "timeout")),
-		"ttl":        rondo.TTL(millis(in, "ttl")),
+		"keep_expiry": rondo.KeepExpiry(),
+		"strict":      rondo.Strict(),
+		"repeatable":  rondo.Repeatable(),
+		"timeout":     rondo.Timeout(millis(in, "timeout")),
+		"ttl":         rondo.TTL(millis(in, "ttl")),
 	} {
 		if in.Has(name) {
 			options = append(options, option)

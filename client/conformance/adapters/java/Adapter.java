@@ -50,7 +50,7 @@ public final class Adapter {
         try {
             if (command.equals("connect")) {
                 connect();
-                return "ok feature=limits feature=listing";
+                return "ok feature=keep_expiry feature=limits feature=listing";
             }
             return run(command, keyspace(), field("key")) ? "ok" + out : "error kind=lock_held changed=nothing";
         } catch (RondoException error) {
@@ -121,6 +121,7 @@ public final class Adapter {
         var keys = client.keyspace(has("keyspace") ? field("keyspace") : "default", RAW, RAW).withLevels(level, level);
         keys = has("strict") ? keys.withStrictQuorum(true) : keys;
         keys = has("repeatable") ? keys.withRepeatableWrites() : keys;
+        keys = has("keep_expiry") ? keys.withKeptExpiry() : keys;
         keys = has("timeout") ? keys.withTimeout(millis("timeout")) : keys;
         return has("ttl") ? keys.withTtl(millis("ttl")) : keys;
     }

@@ -143,7 +143,7 @@ public final class AsyncKeyspace<K, V> {
      * @return what was written
      */
     public CompletableFuture<Optional<V>> update(K key, Function<List<V>, Optional<V>> merge) {
-        return start(() -> new Update<>(requests, key, merge).async());
+        return start(() -> Update.merging(requests, key, merge).async());
     }
 
     /**

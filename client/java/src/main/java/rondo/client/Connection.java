@@ -29,7 +29,7 @@ import rondo.client.Request.Reply;
  * A request stays unanswered until its reply arrives or the connection fails, also if its caller has left.
  */
 final class Connection {
-    private static final int VERSION_MAX = 3;
+    private static final int VERSION_MAX = 4;
     private static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.2.0");
     // Codes of ERROR frames.
     private static final int DAMAGED = 2;
@@ -115,7 +115,7 @@ final class Connection {
     /** Returns why this node must not get a request, or null. */
     String objection(Request<?> request) {
         Opcode opcode = request.opcode();
-        if (version < opcode.since) {
+        if (version < request.since()) {
             return "this node is too old for the request: upgrade it";
         }
         if ((opcode == Opcode.CHANGES || opcode == Opcode.WATCH_GET) && clusterId != cluster.id) {

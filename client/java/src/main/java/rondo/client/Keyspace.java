@@ -81,6 +81,18 @@ public final class Keyspace<K, V> {
     }
 
     /**
+     * Gives the value of {@link #update} or {@link #putIf} the expiry time of the one that it replaces, or none if that
+     * has none. A TTL then applies only if the key is absent. Other calls ignore the option.
+     *
+     * <p>It costs {@code putIf} a read. With nodes of version 0.2.0 the call fails with {@link ErrorKind#REJECTED}.
+     *
+     * @return a keyspace with this option
+     */
+    public Keyspace<K, V> withKeptExpiry() {
+        return new Keyspace<>(requests.with(requests.options().keepingExpiry()));
+    }
+
+    /**
      * Lets the client repeat a put or delete whose outcome is unknown. The repetition can overwrite another client's
      * later write, or add a sibling.
      *
@@ -223,7 +235,7 @@ public final class Keyspace<K, V> {
      * @return what was written
      */
     public Optional<V> update(K key, Function<List<V>, Optional<V>> merge) {
-        return new Update<>(requests, key, merge).await();
+        return Update.merging(requests, key, merge).await();
     }
 
     /**
@@ -300,7 +312,8 @@ public final class Keyspace<K, V> {
 
     private Keyspace<K, V> with(Level read, Level write, int quorum, long timeout) {
         Options old = requests.options();
-        Options changed = new Options(old.keyspace(), read, write, quorum, timeout, old.ttl(), old.isRepeatable());
+        Options changed = new Options(old.keyspace(), read, write, quorum, timeout, old.ttl(), old.isRepeatable(),
+                old.keepsExpiry(), old.expiresAt());
         return new Keyspace<>(requests.with(changed));
     }
 }

@@ -11,8 +11,10 @@ import java.util.function.Function;
  * A prepared call, which a blocking or an asynchronous method runs. Either way {@code begin} runs on the loop, and
  * {@code convert}, which may run the program's codecs, outside of it.
  */
-record Pending<R, T>(Cluster cluster, boolean mayWrite, Consumer<CompletableFuture<R>> begin, Function<R, T> convert) {
-    T await() {
+record Pending<R, T>(Cluster cluster, boolean mayWrite, Consumer<CompletableFuture<R>> begin, Function<R, T> convert)
+        implements Task<T> {
+    @Override
+    public T await() {
         checkThread(cluster);
         try {
             return convert.apply(cluster.callAndWait(mayWrite, begin));
@@ -28,7 +30,8 @@ record Pending<R, T>(Cluster cluster, boolean mayWrite, Consumer<CompletableFutu
         return convert.apply(join(cluster.call(mayWrite, begin)));
     }
 
-    CompletableFuture<T> async() {
+    @Override
+    public CompletableFuture<T> async() {
         CompletableFuture<R> raw = cluster.call(mayWrite, begin);
         CompletableFuture<T> future = new CompletableFuture<>();
         future.whenComplete((value, error) -> raw.cancel(false));

@@ -6,6 +6,11 @@ package rondo.client;
  * @param reads the number of keys of a request that may be hedged, and 0 for any other
  */
 record Request<T>(Opcode opcode, byte[] body, long deadline, int reads, Parser<T> parser) {
+    /** The first protocol version that has the request with its options. */
+    int since() {
+        return opcode.isWrite() && body[2] == Options.EXPIRY_TIME ? 4 : opcode.since;
+    }
+
     /** Throws the {@link RondoException} of a refusal or an unknown outcome. */
     interface Parser<T> {
         T parse(Decoder body, String address) throws Decoder.Malformed;

@@ -28,7 +28,10 @@ record Requests<K, V>(Cluster cluster, Options options, Codec<K> keys, Codec<V> 
         return one(Operation.write(key(key), null, replaced), deadline(), Answer::written);
     }
 
-    Pending<?, Change<V>> putIf(K key, V value, Condition<V> condition) {
+    Task<Change<V>> putIf(K key, V value, Condition<V> condition) {
+        if (options.keepsExpiry() && condition.code != Operation.IF_ABSENT) {
+            return Update.keepingExpiry(this, key, value, condition);
+        }
         return change(key, value(value), condition);
     }
 

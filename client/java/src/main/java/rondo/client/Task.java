@@ -1,0 +1,10 @@
+package rondo.client;
+
+import java.util.concurrent.CompletableFuture;
+
+/** Prepared work of one or several calls, which a blocking or an asynchronous method runs once. */
+interface Task<T> {
+    T await();
+
+    CompletableFuture<T> async();
+}
