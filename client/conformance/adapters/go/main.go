@@ -57,7 +57,7 @@ func main() {
 
 func run(command string, in, out fields) error {
 	if command == "connect" {
-		out["feature"] = []string{"keep_expiry", "limits", "listing"}
+		out["feature"] = []string{"keep_expiry", "limits", "listing", "refresh"}
 		return connect(in)
 	}
 	keys, key, value := keyspace(in), in.Get("key"), []byte(in.Get("value"))

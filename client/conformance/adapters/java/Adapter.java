@@ -50,7 +50,7 @@ public final class Adapter {
         try {
             if (command.equals("connect")) {
                 connect();
-                return "ok feature=keep_expiry feature=limits feature=listing";
+                return "ok feature=keep_expiry feature=limits feature=listing feature=refresh";
             }
             return run(command, keyspace(), field("key")) ? "ok" + out : "error kind=lock_held changed=nothing";
         } catch (RondoException error) {
