@@ -33,6 +33,8 @@ pub enum Planted {
     WoundedAnswers,
     /// Planted bug: a range with lost data counts as repaired after only one other replica was asked.
     HealedAfterOne,
+    /// Planted bug: a replica with an empty disk counts as repaired without the keys that its sources hold.
+    RefillOmitsKeys,
     /// Planted bug: hints are deleted as soon as the first replica has them, instead of all replicas.
     HintsGoEarly,
     /// Planted bug: data fetched by repair count as stored before they are durable. As a result, other nodes delete

@@ -66,6 +66,8 @@ pub struct Coverage {
     pub registers_undecided: u64,
     /// Sweeps. It takes three to purge a tombstone.
     pub sweeps: u64,
+    /// Losses of stored data that the cluster had to survive without any excuse.
+    pub survivable_losses: u64,
     /// Effects of faults, by kind.
     pub effects: BTreeMap<FaultKind, u64>,
     /// The number of runs in which each kind of fault was enabled.
@@ -128,6 +130,7 @@ impl Coverage {
         self.registers_checked += other.registers_checked;
         self.registers_undecided += other.registers_undecided;
         self.sweeps += other.sweeps;
+        self.survivable_losses += other.survivable_losses;
         for (kind, times) in &other.effects {
             *self.effects.entry(*kind).or_default() += times;
         }
@@ -224,6 +227,7 @@ impl fmt::Display for Coverage {
         )?;
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
+        writeln!(f, "{} losses of stored data that excused nothing", self.survivable_losses)?;
         write!(f, "faults that had an effect:")?;
         for (kind, times) in &self.effects {
             write!(f, " {kind:?} {times}")?;

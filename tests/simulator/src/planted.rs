@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 97] = [
+    pub const ALL: [Bug; 98] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -62,6 +62,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::WoundedAnswers),
         Bug::Protocol(ProtocolBug::HealedAfterOne),
         Bug::Protocol(ProtocolBug::WoundedGivesNothing),
+        Bug::Protocol(ProtocolBug::RefillOmitsKeys),
         Bug::Protocol(ProtocolBug::HintsGoEarly),
         Bug::Protocol(ProtocolBug::PulledBeforeSync),
         Bug::Protocol(ProtocolBug::FilledBeforeStored),
@@ -412,6 +413,9 @@ impl Bug {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => {
                 story!("a_read_shows_nothing_that_a_crash_takes_back")
             }
+            Bug::Protocol(ProtocolBug::RefillOmitsKeys) => {
+                story!("disks_that_are_lost_one_after_another_lose_no_write")
+            }
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
             Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),
@@ -496,6 +500,7 @@ impl Bug {
     fn is_for(self, violation: &Violation) -> bool {
         match self {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",
+            Bug::Protocol(ProtocolBug::RefillOmitsKeys) => violation.checker == "acknowledged",
             Bug::Protocol(ProtocolBug::DeadlineIgnored) => violation.checker == "deadlines",
             Bug::Protocol(ProtocolBug::ExpiryNotAgreed) => violation.checker == "linearizable",
             Bug::Protocol(ProtocolBug::MissedChangeForgotten) => violation.checker == "in_sync",

@@ -25,6 +25,8 @@ pub struct Profile {
     /// Whether the nodes start with complete directories and never lose data. Set in half of all runs to keep registers
     /// busy, because a replica that lacks data does not take part in their consensus.
     pub loses_nothing: bool,
+    /// Whether stored data is destroyed only when the cluster must survive it. The checkers then excuse nothing.
+    pub survives_losses: bool,
     pub network: NetworkMix,
     pub disk: DiskMix,
     /// Each node's wall clock is off by up to this much from the start.
@@ -172,6 +174,7 @@ impl Profile {
             workload: WorkloadMix::draw(random),
             registers: RegisterMix::draw(random),
             loses_nothing: false,
+            survives_losses: false,
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             checks_status: false,
@@ -193,6 +196,12 @@ impl Profile {
         }
         profile.is_cold = random.happens(Permille(500));
         profile
+    }
+
+    /// Makes the choices that only seeds have, and not the hunts for planted bugs. `random` is a stream of their own.
+    pub fn vary(&mut self, random: &mut Random) {
+        // The loss of most keepers takes several disks at once.
+        self.survives_losses = random.happens(Permille(750)) && !self.steps.has(&[FaultKind::Recovered]);
     }
 
     /// Makes epoch changes frequent, by altering a keyspace without moving keys, while many registers are changed.
@@ -228,6 +237,7 @@ impl Profile {
             racks: nodes,
             vnode_bits: 4,
             loses_nothing: false,
+            survives_losses: false,
             network: NetworkMix { latency: (MILLI / 10, MILLI), held_max: MILLI * 3000, ..NetworkMix::default() },
             disk: DiskMix { latency: (MILLI / 10, MILLI), kept: Permille(0), garbled: Permille(0), piece_bytes: 4096 },
             clock_skew: Duration::ZERO,

@@ -181,6 +181,12 @@ impl SimShard {
         stats.vnodes_wounded == 0 && stats.pairs_behind == stats.pairs_put_off
     }
 
+    /// Whether the shard has a wound in the virtual node of `key`.
+    pub fn is_wounded_at(&self, key: &ObjectKey) -> bool {
+        let vnode = self.core().view().ring.vnode(key.token());
+        self.core().wounded_vnodes().any(|wounded| wounded == vnode)
+    }
+
     /// Whether no request is in flight and the log is idle.
     pub fn is_drained(&self) -> bool {
         self.core().in_flight() == 0 && self.driver.is_log_idle()

@@ -63,6 +63,10 @@ pub struct Report {
 }
 
 pub fn run_seed(seed: u64, readable: bool) -> Report {
+    run(profile_of(seed), seed, readable)
+}
+
+pub fn profile_of(seed: u64) -> Profile {
     let mut random = Random::from_seed(seed);
     // A quarter of the runs have none, so that some clusters have only the few keys of the other clients.
     let redis_clients = [3, 2, 0, 4][seed as usize % 4];
@@ -70,8 +74,9 @@ pub fn run_seed(seed: u64, readable: bool) -> Report {
     let checks_status = seed % 5 == 2;
     // The other runs have none, because write-backs repair replicas and could hide mistakes of repair.
     let (has_watchers, has_feeds) = ([0, 3, 4].contains(&(seed % 9)), [1, 3, 7].contains(&(seed % 9)));
-    let profile = Profile { redis_clients, checks_status, has_watchers, has_feeds, ..Profile::draw(&mut random) };
-    run(profile, seed, readable)
+    let mut profile = Profile { redis_clients, checks_status, has_watchers, has_feeds, ..Profile::draw(&mut random) };
+    profile.vary(&mut Random::from_seed(seed ^ 0x7a41_57e2));
+    profile
 }
 
 /// Runs a mix, with everything else from the seed.
@@ -377,7 +382,7 @@ fn must(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<(), Viola
         history::Outcome::Refused(Some(Refusal::EpochTooOld)) => true,
         // This read has met a damaged record, which is being repaired.
         history::Outcome::Refused(Some(Refusal::NotEnoughReplicas)) => {
-            world.shards().any(|shard| 0 < shard.core().stats().vnodes_wounded) && !world.losses.is_empty()
+            world.shards().any(|shard| 0 < shard.core().stats().vnodes_wounded) && 0 < world.losses.nodes_at_once()
         }
         _ => false,
     };

@@ -91,8 +91,13 @@ impl SharedStore {
         SharedStore(Arc::new(Mutex::new(State::open(state.directory.copy(), state.lives))))
     }
 
-    /// A byte changes in the key of the newest record of a key. False if that is no object.
-    pub fn rot(&self, token: u128, routed: &[u8]) -> bool {
+    /// Whether the newest record of a key is an object, intact or not.
+    pub fn has_record(&self, token: u128, routed: &[u8]) -> bool {
+        locate(&self.state().runs, token, routed).is_some()
+    }
+
+    /// Changes a byte in the key of the newest record of a key, if that is an object.
+    pub fn rot(&self, token: u128, routed: &[u8]) {
         /// The last byte of the token in a record.
         const AT: u64 = 35;
         let mut state = self.state();
@@ -100,7 +105,11 @@ impl SharedStore {
         found.iter().for_each(|(file, offset)| state.directory.rot(file, offset + AT));
         state.runs.forget_read_ahead();
         state.backups = BackupChain::default();
-        found.is_some()
+    }
+
+    /// False if the newest record of a key is damaged.
+    pub fn is_readable(&self, token: u128, routed: &[u8]) -> bool {
+        self.get(token, routed).is_ok()
     }
 
     /// The object stored under a key.

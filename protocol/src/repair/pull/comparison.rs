@@ -81,6 +81,9 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     // finds it.
     let is_coming = !cx.state.view.is_present(pull.task.group);
     let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));
+    if is_recovering && is_planted(Planted::RefillOmitsKeys) {
+        return go_on(ticket, operations, cx);
+    }
     let may_fill = pull.task.may_fill && (is_recovering || is_coming);
     let has_doubts = pull.has_doubts(cx);
     for (part, (own, theirs)) in parts.into_iter().zip(own.iter().zip(&theirs)) {

@@ -7,8 +7,8 @@
 //!
 //! A refused write must have no effect: no replica ever logs it.
 //!
-//! After the faults are healed, every read must see every acknowledged write, including sloppy ones. A write may be
-//! lost only if at least as many replicas lost data as acknowledged it.
+//! After the faults are healed, every read must see every acknowledged write, including sloppy ones.
+//! [`super::losses`] decides which writes a loss of stored data excuses.
 
 use rondo_protocol::causality::{Dot, VersionVector};
 
@@ -58,7 +58,7 @@ fn check_read(
         write.is_before(read)
             && evidence.must_meet(write, read)
             && !has_seen(read.key, seen, *dot)
-            && !evidence.is_excused(write)
+            && !evidence.losses.excuses(*writer)
             // A purged version need not be seen.
             && evidence.buried_by(read.key, *dot, read.ended.unwrap_or(read.started)).is_none()
     });

@@ -33,7 +33,7 @@ impl Evidence<'_> {
     /// Whether the write certainly took effect: it was acknowledged, and data loss does not excuse its absence.
     fn is_certain(&self, id: OpId) -> bool {
         let write = self.history.operation(id);
-        matches!(write.outcome, Outcome::Written { .. }) && !self.is_excused(write)
+        matches!(write.outcome, Outcome::Written { .. }) && !self.losses.excuses(id)
     }
 }
 

@@ -53,7 +53,7 @@ fn check_order(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
     for (earlier_id, earlier, earlier_dot) in &written {
         for (later_id, later, later_dot) in &written {
             // A fallback node does not know the versions that the replicas hold.
-            let is_known = later.is_strict() && earlier.is_on_all() && !evidence.is_excused(earlier);
+            let is_known = later.is_strict() && earlier.is_on_all() && !evidence.losses.excuses(*earlier_id);
             let on_all = is_known && earlier.is_before(later);
             let in_view = later.context.covers(*earlier_dot) && earlier_id != later_id;
             let by_clock = evidence.clocks_agree && earlier.is_before(later);
@@ -79,7 +79,7 @@ fn check_end(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
         let Outcome::Written { .. } = operation.outcome else { continue };
         let dot = dot_of(evidence, key, id);
         let is_gone = dot.is_some_and(|dot| evidence.buried_by(key, dot, Instant(u64::MAX)).is_some());
-        if dot > greatest && !evidence.is_excused(operation) && !is_gone {
+        if dot > greatest && !evidence.losses.excuses(id) && !is_gone {
             return Err(broken(format!(
                 "{id} on {key} was acknowledged ({dot:?}) and the replicas end at {greatest:?}"
             )));

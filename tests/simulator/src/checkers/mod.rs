@@ -14,6 +14,7 @@ pub mod in_sync;
 pub mod limits;
 pub mod linearizable;
 pub mod liveness;
+pub mod losses;
 pub mod lww;
 pub mod new_ring;
 pub mod runs;
@@ -35,6 +36,7 @@ use rondo_protocol::object::EncodedObject;
 use crate::fault::Seat;
 use crate::history::{History, Key, Operation};
 use dots::Dots;
+use losses::Losses;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
@@ -64,8 +66,8 @@ pub struct Evidence<'a> {
     pub dots: &'a Dots,
     /// Every node's copy of each key after the faults are healed.
     pub copies: &'a [Copy],
-    /// The times at which a node lost some or all of its stored data.
-    pub losses: &'a [Instant],
+    /// The losses of stored data, and the writes that they excuse.
+    pub losses: &'a Losses,
     /// The times at which the ring was replaced.
     pub ring_changes: &'a [Instant],
     /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
@@ -81,12 +83,6 @@ pub struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    /// Whether this write may be lost: since it started, at least as many replicas lost data as had to acknowledge it.
-    pub fn is_excused(&self, write: &Operation) -> bool {
-        let lost = self.losses.iter().filter(|at| write.started <= **at).count();
-        usize::from(write.required) <= lost
-    }
-
     /// Whether the read must have seen this write. After a ring change, the new replicas have only the writes that a
     /// majority of the old ones had; other writes reach them later.
     pub fn must_meet(&self, write: &Operation, read: &Operation) -> bool {

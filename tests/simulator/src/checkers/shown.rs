@@ -2,7 +2,7 @@
 //!
 //! A read returns only values that are durable on at least one node, whether or not their writes were acknowledged.
 //! After the faults are healed, every read must have seen such a value, in the sense of [`super::acknowledged`], unless
-//! a node has lost stored data.
+//! a loss of stored data excuses it ([`super::losses`]).
 
 use rondo_protocol::causality::{Dot, VersionVector};
 
@@ -15,7 +15,7 @@ pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys() {
         let last_reads = || reads_of(evidence, key).filter(|(_, read, ..)| evidence.healed_at <= read.started);
         for (id, read, writers, seen) in reads_of(evidence, key) {
-            for writer in writers.iter().filter(|writer| !may_be_lost(evidence, **writer)) {
+            for writer in writers.iter().filter(|writer| !evidence.losses.excuses_shown(**writer)) {
                 // A write that was forwarded to two coordinators has two dots.
                 let dots = evidence.dots.of_write(key, *writer).map(|(dot, _)| dot);
                 let Some(dot) = dots.filter(|dot| has_seen(key, seen, *dot)).min() else { continue };
@@ -41,12 +41,6 @@ fn reads_of<'a>(evidence: &Evidence<'a>, key: Key) -> impl Iterator<Item = Read<
         Outcome::Read { writers, seen, .. } => Some((id, read, &writers[..], seen)),
         Outcome::Pending | Outcome::Written { .. } | Outcome::Refused(_) | Outcome::Unknown => None,
     })
-}
-
-/// Whether data loss may explain a missing write. One loss is enough, because the value may have had a single copy.
-fn may_be_lost(evidence: &Evidence<'_>, writer: OpId) -> bool {
-    let began = evidence.history.operation(writer).started;
-    evidence.losses.iter().any(|at| began <= *at)
 }
 
 fn misses(evidence: &Evidence<'_>, read: &Operation, seen: &VersionVector, dot: Dot) -> bool {

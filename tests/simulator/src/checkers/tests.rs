@@ -11,6 +11,7 @@ use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::wire::reply::Receipt;
 
 use super::dots::Dots;
+use super::losses::{KeyLoss, Losses};
 use super::{Copy, Evidence, Violation, check};
 use crate::fault::Seat;
 use crate::history::{History, Key, Kind, OpId, Operation, Outcome};
@@ -33,7 +34,7 @@ struct Told {
     history: History,
     dots: Dots,
     copies: Vec<Copy>,
-    losses: Vec<Instant>,
+    losses: Losses,
     /// The TTL of subsequent operations.
     ttl: Option<Duration>,
     /// Whether subsequent operations use a sloppy quorum.
@@ -100,10 +101,10 @@ impl Told {
         self.copies.extend(copies.map(copy));
     }
 
-    /// Records that a replica loses all its data.
-    fn lose(&mut self) {
-        self.time += 1;
-        self.losses.push(Instant(self.time));
+    /// Records that a node loses its copy of `key`, while other replicas hold `elsewhere`.
+    fn lose(&mut self, node: usize, key: Key, held: VersionVector, elsewhere: &[VersionVector]) {
+        let loss = KeyLoss { node: Seat(node), key, held, elsewhere: elsewhere.to_vec() };
+        self.losses.record_and_excuse(loss, &self.history, &self.dots);
     }
 
     fn verdict(&self) -> Result<(), Violation> {
@@ -170,16 +171,48 @@ fn a_read_of_healed_replicas_that_misses_any_write_is_a_loss() {
     told.is_caught_by("acknowledged");
 }
 
-#[test]
-fn a_write_may_go_with_all_that_acknowledged_it_and_not_before() {
+/// A write of [`LWW`] that `required` nodes have acknowledged, and that a read after healing misses.
+fn missed_write(required: u8) -> (Told, VersionVector) {
     let mut told = Told::default();
-    told.put(LWW, QUORUM, 5, None, nothing());
-    told.copies(LWW, [None; 3]);
-    told.lose();
-    told.read(LWW, QUORUM, &[], nothing());
+    let object = told.put(LWW, required, 5, None, nothing());
+    told.time = HEALED.0;
+    told.read(LWW, ALL, &[], nothing());
+    (told, object.seen())
+}
+
+#[test]
+fn a_quorum_write_is_excused_only_by_simultaneous_losses_of_nodes_that_held_it() {
+    let (mut told, seen) = missed_write(QUORUM);
+    told.lose(0, LWW, seen.clone(), &[]);
+    told.losses.close(|_, _| true);
+    // After the repair: another node, the same one again, another key, and a node that lacked the write.
+    told.lose(1, LWW, seen.clone(), &[]);
+    told.lose(1, LWW, seen.clone(), &[]);
+    told.lose(2, SIBLINGS, seen.clone(), &[]);
+    told.lose(2, LWW, nothing(), &[]);
     told.is_caught_by("acknowledged");
-    told.lose();
-    assert_eq!(told.verdict(), Ok(()), "both copies were on disks that are gone");
+    told.lose(0, LWW, seen, &[]);
+    assert_eq!(told.verdict(), Ok(()), "both copies are gone, and neither is repaired");
+}
+
+#[test]
+fn a_write_to_one_replica_is_excused_only_with_its_last_copy() {
+    let (mut told, seen) = missed_write(1);
+    told.lose(0, LWW, seen.clone(), core::slice::from_ref(&seen));
+    told.is_caught_by("acknowledged");
+    told.losses.close(|_, _| true);
+    told.lose(1, LWW, seen, &[nothing()]);
+    assert_eq!(told.verdict(), Ok(()));
+}
+
+#[test]
+fn a_loss_is_survivable_if_a_majority_has_acknowledged_each_write_or_another_replica_has_it() {
+    for (required, is_elsewhere, is_survivable) in [(QUORUM, false, true), (1, true, true), (1, false, false)] {
+        let (told, held) = missed_write(required);
+        let elsewhere = vec![if is_elsewhere { held.clone() } else { nothing() }];
+        let loss = KeyLoss { node: Seat(0), key: LWW, held, elsewhere };
+        assert_eq!(loss.is_survivable(&told.history, &told.dots), is_survivable, "W = {required}");
+    }
 }
 
 #[test]

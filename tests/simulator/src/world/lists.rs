@@ -144,8 +144,8 @@ impl World {
         }
         lists.query.cursor = page.next;
         let (met, started) = (lists.met, lists.started);
-        // Keys may be missing after data loss or a change of N.
-        let may_lack = !self.losses.is_empty() || self.cluster.has_new_copies();
+        // Keys may be missing after a change of N, or after two nodes have lost their data at the same time.
+        let may_lack = self.has_lost_majority || self.cluster.has_new_copies();
         let is_wrong = |met: &u32| 1 < *met || page.next.is_end() && *met == 0 && !may_lack;
         if met.iter().any(is_wrong) {
             let what = format!("the list from {started:?} to {:?} has the lasting keys so often: {met:?}", self.now());

@@ -10,6 +10,7 @@ mod clients;
 mod feeds;
 mod lists;
 mod load;
+mod losses;
 mod members;
 mod nodes;
 mod passing;
@@ -23,7 +24,7 @@ mod watchers;
 
 use bytes::Bytes;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::causality::Hlc;
@@ -38,6 +39,7 @@ use rondo_protocol::wire::reply::DataReply;
 
 use crate::checkers::Violation;
 use crate::checkers::dots::Dots;
+use crate::checkers::losses::Losses;
 use crate::client::{SimClient, Target};
 use crate::cluster::Cluster;
 use crate::costs::Hardware;
@@ -83,10 +85,9 @@ pub struct World {
     pub(crate) dots: Dots,
     pub(crate) coverage: Coverage,
     pub(crate) violation: Option<Violation>,
-    /// The times at which a node lost stored data.
-    pub(crate) losses: Vec<Instant>,
-    /// The nodes that have lost register state and may still lack some. The value is true if the node may not know it.
-    lost_registers: BTreeMap<Seat, bool>,
+    pub(crate) losses: Losses,
+    /// The nodes that have lost register state and may still lack some.
+    lost_registers: BTreeSet<Seat>,
     /// Whether a majority of the replicas may have lost agreed register state.
     pub(crate) has_lost_majority: bool,
     /// The times at which the ring was replaced.
@@ -239,8 +240,8 @@ impl World {
             dots: Dots::default(),
             coverage: Coverage { runs: 1, ..Coverage::default() },
             violation: None,
-            losses: Vec::new(),
-            lost_registers: BTreeMap::new(),
+            losses: Losses::default(),
+            lost_registers: BTreeSet::new(),
             has_lost_majority: false,
             ring_changes: Vec::new(),
             horizons: Vec::new(),

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use rondo_driver::{Introduction, Shard as Driver, ShardJob, ShardParts};
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::repair::RepairLimits;
-use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::topology::TopologyChange;
 use rondo_protocol::view::Keyspace;
 use rondo_storage::{RecoverOptions, StoreLimits, WalLimits, recover};
@@ -14,12 +13,10 @@ use rondo_storage::{RecoverOptions, StoreLimits, WalLimits, recover};
 use super::{Occurrence, ShardLife, World};
 use crate::catalogue;
 use crate::cluster;
-use crate::disk::{SimDisk, poll};
+use crate::disk::poll;
 use crate::fault::{Fault, FaultKind, Mood, Seat};
-use crate::history::Key;
 use crate::node::{NodeState, Recovery};
 use crate::random::{Permille, Random};
-use crate::registers;
 use crate::shard::SimShard;
 
 /// Small, so that a short run sees checkpoints, full memtables and new segments.
@@ -189,7 +186,7 @@ impl World {
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
         let actor = node.begin_life(instant);
-        let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains_key(&seat);
+        let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains(&seat);
         let store_limits = match &self.profile {
             profile if profile.has_costs => COSTS_STORE_LIMITS,
             profile if profile.is_cold => COLD_STORE_LIMITS,
@@ -279,7 +276,7 @@ impl World {
     }
 
     /// Cuts the power of these machines.
-    fn crash(&mut self, seats: &[Seat]) {
+    pub(super) fn crash(&mut self, seats: &[Seat]) {
         let serving = seats.iter().filter(|seat| self.nodes[seat.0].serving().is_some()).count() as u64;
         self.coverage.met_times(FaultKind::Crash, serving);
         if serving == self.nodes.len() as u64 {
@@ -324,54 +321,6 @@ impl World {
                 false => format!("{seat}:{}", self.now().millis()),
             };
         }
-    }
-
-    /// Cuts the power of a machine and destroys its data directory.
-    pub(super) fn lose_disk(&mut self, seat: Seat) {
-        if self.nodes[seat.0].serving().is_some() {
-            self.crash(&[seat]);
-            self.coverage.met(FaultKind::LostDisk);
-        }
-        let node = &mut self.nodes[seat.0];
-        if !node.is_down() {
-            return; // A recovering node keeps its disk.
-        }
-        let mix = self.profile.disk;
-        let disks = (0..node.shards.get()).map(|_| SimDisk::new(mix, self.random.fork())).collect();
-        node.lose_disk(disks);
-        self.dots.forget_clocks(node.id);
-        self.losses.push(self.schedule.now());
-        self.lose_registers(seat, false);
-    }
-
-    /// Corrupts the workload's keys and registers in a machine's sorted stores.
-    fn rot(&mut self, seat: Seat) {
-        let rots = |key: &ObjectKey| {
-            let store = &self.nodes[seat.0].sorted[usize::from(self.cluster.owning_shard(seat, key).0)];
-            store.rot(key.token().0, key.routed())
-        };
-        let keys = self.history.keys().into_iter().map(Key::object_key).filter(rots).count() as u64;
-        let registers = (0..self.profile.registers.keys).map(registers::object_key).filter(rots).count();
-        self.coverage.met_times(FaultKind::Rot, keys);
-        if 0 < keys {
-            self.losses.push(self.schedule.now());
-        }
-        if 0 < registers {
-            self.lose_registers(seat, true);
-        }
-    }
-
-    /// Records that a machine lost register state; with `is_hidden`, without knowing it. If another machine has not yet
-    /// recovered from such a loss, a majority may have lost the state.
-    fn lose_registers(&mut self, seat: Seat, is_hidden: bool) {
-        let nodes = &self.nodes;
-        let is_whole = |seat: Seat| {
-            let shards = nodes[seat.0].shards();
-            !shards.is_empty() && shards.iter().all(|shard| shard.core().is_whole())
-        };
-        self.lost_registers.retain(|lost, is_hidden| *lost != seat && (*is_hidden || !is_whole(*lost)));
-        self.has_lost_majority |= !self.lost_registers.is_empty();
-        self.lost_registers.insert(seat, is_hidden);
     }
 
     /// Begins the clean shutdown of a machine.

@@ -286,7 +286,8 @@ impl World {
         let is_register =
             self.watchers.all[index].keys.values().any(|view| matches!(view.watched, Watched::Register(_)));
         let majority = if self.cluster.has_new_copies() { 1 } else { usize::from(self.cluster.copies()) / 2 + 1 };
-        let has_lost_majority = if is_register { self.has_lost_majority } else { majority <= self.losses.len() };
+        let has_lost_majority =
+            if is_register { self.has_lost_majority } else { majority <= self.losses.nodes_at_once() };
         Excuses { horizon: self.cluster.latest().sweeps.horizon.time, has_lost_majority }
     }
 

@@ -1,0 +1,128 @@
+//! The faults that destroy stored data. Each one records what the node held, for [`crate::checkers::losses`].
+//!
+//! In a run with [`survives_losses`](crate::profile::Profile::survives_losses), such a fault is skipped unless the
+//! cluster must survive it. It then excuses nothing.
+
+use rondo_protocol::causality::VersionVector;
+use rondo_protocol::ring::ObjectKey;
+
+use super::World;
+use crate::checkers::losses::KeyLoss;
+use crate::cluster::Cluster;
+use crate::disk::SimDisk;
+use crate::fault::{FaultKind, Seat};
+use crate::history::Key;
+use crate::node::{Node, NodeState};
+use crate::registers;
+use crate::store::SharedStore;
+
+impl World {
+    /// Cuts the power of a machine and destroys its data directory.
+    pub(super) fn lose_disk(&mut self, seat: Seat) {
+        // A recovering node keeps its disk.
+        if matches!(self.nodes[seat.0].state, NodeState::Recovering { .. })
+            || !self.admit_loss(seat, &self.history.keys())
+        {
+            return;
+        }
+        self.lose_registers(seat);
+        if self.nodes[seat.0].serving().is_some() {
+            self.crash(&[seat]);
+            self.coverage.met(FaultKind::LostDisk);
+        }
+        let (node, mix) = (&mut self.nodes[seat.0], self.profile.disk);
+        let disks = (0..node.shards.get()).map(|_| SimDisk::new(mix, self.random.fork())).collect();
+        node.lose_disk(disks);
+        self.dots.forget_clocks(node.id);
+    }
+
+    /// Corrupts the workload's keys and registers in a machine's sorted stores.
+    pub(super) fn rot(&mut self, seat: Seat) {
+        let has = |world: &World, key: &ObjectKey| world.store_of(seat, key).has_record(key.token().0, key.routed());
+        let keys: Vec<Key> = self.history.keys().into_iter().filter(|key| has(self, &key.object_key())).collect();
+        let registers: Vec<ObjectKey> = self.register_keys().filter(|key| has(self, key)).collect();
+        if keys.is_empty() && registers.is_empty() || !self.admit_loss(seat, &keys) {
+            return;
+        }
+        if !registers.is_empty() {
+            self.lose_registers(seat);
+        }
+        self.coverage.met_times(FaultKind::Rot, keys.len() as u64);
+        for key in keys.into_iter().map(Key::object_key).chain(registers) {
+            self.store_of(seat, &key).rot(key.token().0, key.routed());
+        }
+    }
+
+    /// Closes the losses that their nodes have repaired.
+    pub(crate) fn close_repaired_losses(&mut self) {
+        let (cluster, nodes) = (&self.cluster, &self.nodes);
+        self.losses.close(|seat, key| is_intact(cluster, &nodes[seat.0], &key.object_key()));
+        let registers: Vec<ObjectKey> = self.register_keys().collect();
+        self.lost_registers.retain(|seat| {
+            let node = &nodes[seat.0];
+            let votes = node.serving().is_some() && node.shards().iter().all(|shard| shard.core().is_whole());
+            !votes || !registers.iter().all(|key| is_intact(cluster, node, key))
+        });
+    }
+
+    /// Records that a machine is about to lose its copies of `keys`. Returns false if the fault must be skipped.
+    fn admit_loss(&mut self, seat: Seat, keys: &[Key]) -> bool {
+        self.close_repaired_losses();
+        let losses: Vec<KeyLoss> = keys.iter().map(|key| self.loss_of(seat, *key)).collect();
+        if !self.profile.survives_losses {
+            losses.into_iter().for_each(|loss| self.losses.record_and_excuse(loss, &self.history, &self.dots));
+            return true;
+        }
+        let is_repaired = self.losses.open().next().is_none() && self.lost_registers.is_empty();
+        if !is_repaired || !losses.iter().all(|loss| loss.is_survivable(&self.history, &self.dots)) {
+            return false;
+        }
+        losses.into_iter().for_each(|loss| self.losses.record(loss));
+        self.coverage.survivable_losses += 1;
+        true
+    }
+
+    fn loss_of(&mut self, node: Seat, key: Key) -> KeyLoss {
+        let object_key = key.object_key();
+        // A node that does not serve may hold any version.
+        let held = self.versions_at(node, &object_key);
+        let held = held.unwrap_or_else(|| self.dots.of_key(key).map(|(dot, _)| dot).collect());
+        let mut others = self.cluster.replicas(key);
+        others.retain(|other| {
+            let index = usize::from(self.cluster.owning_shard(*other, &object_key).0);
+            let is_durable = self.nodes[other.0].shards().get(index).is_some_and(|shard| shard.driver.is_log_idle());
+            *other != node && is_durable && !self.losses.open().any(|open| open == (*other, key))
+        });
+        let elsewhere = others.into_iter().filter_map(|other| self.versions_at(other, &object_key)).collect();
+        KeyLoss { node, key, held, elsewhere }
+    }
+
+    /// The versions of a key that a node holds. `None` unless it serves.
+    fn versions_at(&mut self, seat: Seat, key: &ObjectKey) -> Option<VersionVector> {
+        let index = usize::from(self.cluster.owning_shard(seat, key).0);
+        let shard = self.nodes[seat.0].shards_mut().get_mut(index)?;
+        Some(shard.copy_of(key).map(|object| object.seen()).unwrap_or_default())
+    }
+
+    /// Records that a machine loses register state. If another machine has not yet recovered from such a loss, a
+    /// majority may have lost the state.
+    fn lose_registers(&mut self, seat: Seat) {
+        self.lost_registers.insert(seat);
+        self.has_lost_majority |= 1 < self.lost_registers.len();
+    }
+
+    fn register_keys(&self) -> impl Iterator<Item = ObjectKey> + use<> {
+        (0..self.profile.registers.keys).map(registers::object_key)
+    }
+
+    fn store_of(&self, seat: Seat, key: &ObjectKey) -> &SharedStore {
+        &self.nodes[seat.0].sorted[usize::from(self.cluster.owning_shard(seat, key).0)]
+    }
+}
+
+/// Whether a node serves, has no wound in the virtual node of `key`, and has no damaged record of it.
+fn is_intact(cluster: &Cluster, node: &Node, key: &ObjectKey) -> bool {
+    let index = usize::from(cluster.owning_shard(node.seat, key).0);
+    node.shards().get(index).is_some_and(|shard| !shard.is_wounded_at(key))
+        && node.sorted[index].is_readable(key.token().0, key.routed())
+}
