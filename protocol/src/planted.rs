@@ -135,6 +135,8 @@ pub enum Planted {
     BoundIgnoresSlowDisk,
     /// Planted bug: a node that reaches too few replicas for a quorum does not report that.
     MissingQuorumUnreported,
+    /// Planted bug: a node refuses writes as busy for as long as any member is unreachable.
+    BusyWhileMemberIsDown,
     /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
     /// Planted bug: a shard lets a watch resume from a position that predates a restart, a data loss or a topology

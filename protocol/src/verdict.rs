@@ -2,7 +2,7 @@
 //! connections to the other members.
 //!
 //! If a quorum request fails or would fail, [`Verdict::is_well`] must be false. [`Verdict::keeps_quorum`] must then be
-//! false too, unless the node was only busy. The simulator checks both rules (`checkers/status.rs`).
+//! false too, unless overloaded stores have refused a write. The simulator checks both rules (`checkers/status.rs`).
 //!
 //! The caller may reach every member even if the members cannot reach each other. So each member is asked which peers
 //! it reaches, and whether they are enough for its quorums.

@@ -36,6 +36,7 @@ use crate::limits::FALLBACK_AFTER;
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
+use crate::planted::{Planted, is_planted};
 use crate::replica::note_hint;
 use crate::ring::ObjectKey;
 use crate::ticket::{Lsn, Ticket};
@@ -90,6 +91,12 @@ pub(crate) fn start(
     let admitted = decode_context(&context, key.token()).map_err(|_| Refusal::BadContext).and_then(|seen| {
         cx.state.clock.observe(cx.now, seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
         check_possible(&plan, value.is_none(), cx)?;
+        if is_planted(Planted::BusyWhileMemberIsDown) {
+            let (view, reach) = (&cx.state.view, &cx.state.reach);
+            if view.ring.nodes().iter().any(|node| node.id != view.me && !reach.is_whole(node.id)) {
+                return Err(Refusal::Busy);
+            }
+        }
         let has_room = !cx.state.is_overloaded && operations.has_room_for_write(bytes);
         if has_room { Ok(seen) } else { Err(Refusal::Busy) }
     });

@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 98] = [
+    pub const ALL: [Bug; 99] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -63,6 +63,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::HealedAfterOne),
         Bug::Protocol(ProtocolBug::WoundedGivesNothing),
         Bug::Protocol(ProtocolBug::RefillOmitsKeys),
+        Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown),
         Bug::Protocol(ProtocolBug::HintsGoEarly),
         Bug::Protocol(ProtocolBug::PulledBeforeSync),
         Bug::Protocol(ProtocolBug::FilledBeforeStored),
@@ -416,6 +417,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::RefillOmitsKeys) => {
                 story!("disks_that_are_lost_one_after_another_lose_no_write")
             }
+            Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => story!("status_promises_the_quorum_of_two_nodes"),
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
             Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),
@@ -501,6 +503,7 @@ impl Bug {
         match self {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",
             Bug::Protocol(ProtocolBug::RefillOmitsKeys) => violation.checker == "acknowledged",
+            Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => violation.checker == "status",
             Bug::Protocol(ProtocolBug::DeadlineIgnored) => violation.checker == "deadlines",
             Bug::Protocol(ProtocolBug::ExpiryNotAgreed) => violation.checker == "linearizable",
             Bug::Protocol(ProtocolBug::MissedChangeForgotten) => violation.checker == "in_sync",

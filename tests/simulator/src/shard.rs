@@ -61,6 +61,8 @@ pub struct SimShard {
     /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
     pub is_compaction_planned: bool,
+    /// Whether the store has been overloaded since a checker last reset this flag.
+    pub was_overloaded: bool,
     sorted: SharedStore,
     disk: SimDisk,
     outputs: Outputs,
@@ -165,6 +167,7 @@ impl SimShard {
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             task: None,
             is_compaction_planned: false,
+            was_overloaded: false,
             sorted,
             disk,
             outputs: Outputs::new(),
@@ -374,6 +377,7 @@ impl SimShard {
     /// Ends the turn: performs the driver's outputs until no more work can be done immediately.
     pub fn go_on(&mut self, now: Now, output: &mut Output) {
         loop {
+            self.was_overloaded |= self.driver.store().is_overloaded();
             self.driver.end_turn(now, &mut self.outputs);
             for effect in core::mem::take(&mut self.outputs) {
                 self.perform(now, effect, output);

@@ -380,9 +380,14 @@ fn must(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<(), Viola
     let is_outdated = |world: &World, id| match world.history.operation(id).outcome {
         // A last sweep is being told to all shards: clients ask again.
         history::Outcome::Refused(Some(Refusal::EpochTooOld)) => true,
-        // This read has met a damaged record, which is being repaired.
+        // This read has met a damaged record of its key, which is being repaired.
         history::Outcome::Refused(Some(Refusal::NotEnoughReplicas)) => {
-            world.shards().any(|shard| 0 < shard.core().stats().vnodes_wounded) && 0 < world.losses.nodes_at_once()
+            let is_repairing = |node: Seat| {
+                let is_wounded =
+                    world.nodes[node.0].shards().iter().any(|shard| shard.is_wounded_at(&key.object_key()));
+                is_wounded && world.losses.has_hit(node, key)
+            };
+            world.cluster.replicas(key).into_iter().any(is_repairing)
         }
         _ => false,
     };

@@ -95,6 +95,11 @@ impl Losses {
         self.open.iter().map(|loss| (loss.node, loss.key))
     }
 
+    /// Whether `node` has ever lost its copy of `key`.
+    pub fn has_hit(&self, node: Seat, key: Key) -> bool {
+        self.open.iter().chain(&self.repaired).any(|loss| (loss.node, loss.key) == (node, key))
+    }
+
     /// Whether this write may be lost, although it was acknowledged.
     pub fn excuses(&self, id: OpId) -> bool {
         self.excused.contains(&id)

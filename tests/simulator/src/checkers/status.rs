@@ -5,6 +5,7 @@
 
 use core::time::Duration;
 
+use rondo_protocol::ring::ReplicaGroup;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::SyncState;
@@ -14,7 +15,8 @@ use rondo_protocol::wire::request::Level;
 
 use super::{Violation, liveness};
 use crate::fault::Seat;
-use crate::history::{Key, Kind, Outcome};
+use crate::history::{Key, Kind, Operation, Outcome};
+use crate::node::Node;
 use crate::world::World;
 
 /// A silent link counts as broken after three seconds.
@@ -57,14 +59,13 @@ fn check_request(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<
     let mut outcome = None;
     for _ in 0..TRIES {
         let Some(verdict) = verdict(world, seat).filter(|verdict| verdict.keeps_quorum) else { return Ok(()) };
+        for shard in world.nodes.iter_mut().flat_map(Node::shards_mut) {
+            shard.was_overloaded = shard.driver.store().is_overloaded();
+        }
         let Some(id) = liveness::ask(world, seat, key, kind, Level::Quorum)? else { return Ok(()) };
         let operation = world.history.operation(id);
         let is_own_fault = matches!(operation.outcome, Outcome::Refused(Some(why)) if why.cause() == Cause::Request);
-        // A node that catches up may ask its clients to come back later. It has not lost its quorum.
-        let is_busy = operation.outcome == Outcome::Refused(Some(Refusal::Busy));
-        // If replicas are the ones that answer so, the coordinator has stored the write, and its outcome is unknown.
-        let are_replicas_busy = operation.outcome == Outcome::Unknown && has_overloaded_replica(world, key);
-        let is_explained = (is_busy || are_replicas_busy) && !verdict.is_well();
+        let is_explained = !verdict.is_well() && is_backpressure(world, seat, operation);
         if operation.is_done() || is_own_fault || is_explained {
             return Ok(());
         }
@@ -78,11 +79,28 @@ fn check_request(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<
     ))
 }
 
-fn has_overloaded_replica(world: &World, key: Key) -> bool {
-    world.cluster.replicas(key).iter().any(|seat| {
-        let index = usize::from(world.cluster.owning_shard(*seat, &key.object_key()).0);
-        world.nodes[seat.0].shards().get(index).is_some_and(|shard| shard.driver.store().is_overloaded())
-    })
+/// Whether a write has failed because stores that it needed were overloaded meanwhile.
+fn is_backpressure(world: &World, seat: Seat, operation: &Operation) -> bool {
+    let (view, key) = (world.cluster.latest_view(), operation.key.object_key());
+    let shard_at = |seat: Seat| world.nodes[seat.0].shards().get(usize::from(world.cluster.owning_shard(seat, &key).0));
+    let was_overloaded = |seat: Seat| shard_at(seat).is_some_and(|shard| shard.was_overloaded);
+    let (_, copies) = view.place(key.keyspace()).expect("the keyspaces of the workload are never dropped");
+    let vnode = view.ring.vnode(key.token());
+    let mut replicas = view.replicas(ReplicaGroup { vnode, copies }).map(|node| world.cluster.seat(node));
+    let has_overloaded_replica = replicas.any(was_overloaded);
+    match operation.outcome {
+        _ if !operation.is_write() => false,
+        // The coordinator has refused. That is a replica, unless the node is one itself.
+        Outcome::Refused(Some(Refusal::Busy)) => {
+            was_overloaded(seat) || has_overloaded_replica && !world.cluster.replicas(operation.key).contains(&seat)
+        }
+        // The coordinator has stored the write, and the replicas that could take it are too few.
+        Outcome::Unknown => {
+            let takes_writes = |_, node| shard_at(world.cluster.seat(node)).is_some_and(|shard| !shard.was_overloaded);
+            has_overloaded_replica && view.vnodes_without_quorum(takes_writes).any(|lacking| lacking == vnode)
+        }
+        Outcome::Pending | Outcome::Read { .. } | Outcome::Written { .. } | Outcome::Refused(_) => false,
+    }
 }
 
 /// The verdict for an operator who names `entry`; `None` if that node does not answer.
