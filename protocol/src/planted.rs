@@ -35,6 +35,9 @@ pub enum Planted {
     HealedAfterOne,
     /// Planted bug: a replica with an empty disk counts as repaired without the keys that its sources hold.
     RefillOmitsKeys,
+    /// Planted bug: a replica that has lost data takes no old objects from a wounded source, because it has heard from
+    /// an intact replica of the next ring, which is still empty.
+    ComingReplicaIsWitness,
     /// Planted bug: hints are deleted as soon as the first replica has them, instead of all replicas.
     HintsGoEarly,
     /// Planted bug: data fetched by repair count as stored before they are durable. As a result, other nodes delete

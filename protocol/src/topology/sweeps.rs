@@ -31,7 +31,7 @@
 //! 4. A tombstone counts as absent only when the horizon has reached it.
 //! 5. An old copy of a data directory resurrects nothing. A shard that has missed two sweeps marks all its data as
 //!    wounded. Repair does not copy objects with times up to `swept` from a wounded replica. The exception is a
-//!    receiving replica that is wounded too and knows of no intact replica.
+//!    receiving replica that is wounded too and knows of no intact replica in the current ring.
 //!
 //! `Topology::amended` asserts the epoch in invariant 1, and `Sweeps::with` asserts invariant 2. `Put::make` and a
 //! register's `write` assert invariant 3. Repair's `on_objects` asserts its part of invariant 5.

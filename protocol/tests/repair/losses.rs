@@ -1,12 +1,20 @@
 //! Data that are lost or damaged at run time are repaired from other replicas. Objects without another copy do not
 //! cause endless repairs.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use bytes::Bytes;
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::Event;
-use rondo_protocol::ring::TokenRange;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::ring::{NextRing, Ring, TokenRange};
+use rondo_protocol::topology::Sweeps;
+use rondo_protocol::view::ClusterView;
 
-use super::world::{Shape, World, key, version};
+use super::world::{START_MILLIS, Shape, World, key, version};
+use crate::support;
 
 /// Both nodes hold the same objects and have compared them.
 fn repaired_world() -> World {
@@ -41,4 +49,44 @@ fn a_damaged_object_without_another_copy_is_removed_and_not_repaired_again() {
     assert_eq!(world.nodes[1].store.len(), 100);
     let healed = world.stats(1).vnodes_healed;
     assert!(healed <= 4, "two virtual nodes were healed {healed} times");
+}
+
+/// Which of n1, n2 and n3 end with an object that is older than two sweeps. At first only n1 has it. Both replicas, n1
+/// and n2, are wounded, and n2 first hears from n3, which is a replica of the next ring.
+fn holders_after_wounds_beside_a_coming_replica() -> Vec<bool> {
+    let shape = Shape { nodes: vec!["n1", "n2", "n3"], bits: 2, ..Shape::default() };
+    let (mut world, old) = (shape.build(), key("lww", 0));
+    world.nodes[0].keep(&old, &version(1, -10_000, 100));
+    for (node, name) in shape.nodes.iter().enumerate() {
+        let view = Arc::unwrap_or_clone(shape.view(3, name));
+        let ring = Ring::from_owners(view.ring.bits(), view.ring.nodes().into(), &[0, 1, 0, 1]).expect("a good list");
+        let next = Some(NextRing::new(&ring, view.ring.clone(), vec![3; view.keyspaces.len()]));
+        let time = Hlc::from_millis(START_MILLIS - 5000);
+        let sweeps = Sweeps::default().with(1, time).with(2, time);
+        world.restart(node, Bytes::new(), |boot| {
+            boot.view = Arc::new(ClusterView { ring, next, sweeps, ..view });
+            boot.wounded = if node < 2 { vec![TokenRange::ALL] } else { Vec::new() };
+        });
+    }
+    let set_link = |world: &mut World, node, to, is_up| world.deliver(node, support::link(NodeId::of_name(to), is_up));
+    // n1 stays wounded as long as it cannot reach n3.
+    set_link(&mut world, 0, "n3", false);
+    set_link(&mut world, 1, "n1", false);
+    world.pass(Duration::from_secs(5));
+    set_link(&mut world, 1, "n1", true);
+    world.pass(Duration::from_secs(5));
+    set_link(&mut world, 0, "n3", true);
+    world.repair();
+    world.nodes.iter().map(|node| node.holds(&old).is_some()).collect()
+}
+
+#[test]
+fn an_empty_replica_of_the_next_ring_makes_no_old_object_look_deleted() {
+    assert_eq!(holders_after_wounds_beside_a_coming_replica(), [true; 3]);
+    #[cfg(feature = "planted")]
+    {
+        use rondo_protocol::planted::{Planted, plant};
+        plant(Some(Planted::ComingReplicaIsWitness));
+        assert_eq!(holders_after_wounds_beside_a_coming_replica(), [false; 3]);
+    }
 }

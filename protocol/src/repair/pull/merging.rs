@@ -177,13 +177,17 @@ impl Pull {
     /// second-to-last round of tombstone garbage collection.
     ///
     /// If the source has lost data, its old objects may be resurrected deletes. They are then accepted only if this
-    /// replica has lost data too and knows no intact replica.
+    /// replica has lost data too and knows no intact replica of the current ring. A replica of the next ring alone may
+    /// be intact and still empty.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, rounds, .. } = &cx.state.repair;
         let group = self.task.group;
         let is_replica = cx.state.view.replicas(group).any(|replica| replica == self.task.source);
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
-        let knows_nobody = || wounds.touch(group.vnode) && rounds.heard_whole(group).next().is_none();
+        let placement = cx.state.view.placement(group);
+        let is_present = |node| placement.place(node).is_some_and(|place| placement.ring.has(place));
+        let is_witness = |node| is_present(node) || is_planted(Planted::ComingReplicaIsWitness);
+        let knows_nobody = || wounds.touch(group.vnode) && !rounds.heard_whole(group).any(is_witness);
         is_replica && (is_whole || knows_nobody()) || is_planted(Planted::DoubtIgnored)
     }
 }
