@@ -38,6 +38,9 @@ pub enum Planted {
     /// Planted bug: a replica that has lost data takes no old objects from a wounded source, because it has heard from
     /// an intact replica of the next ring, which is still empty.
     ComingReplicaIsWitness,
+    /// Planted bug: a scan for a peer's repair is answered although the epoch has changed, or the scan has met damage,
+    /// since it began.
+    OutdatedScanAnswered,
     /// Planted bug: hints are deleted as soon as the first replica has them, instead of all replicas.
     HintsGoEarly,
     /// Planted bug: data fetched by repair count as stored before they are durable. As a result, other nodes delete

@@ -6,7 +6,8 @@
 //!   ╰──reads pages, as the rate limiter allows──╯
 //! ```
 //! A scan reads the store page by page, unless cached Merkle tree fingerprints already give the answer. An answer to a
-//! peer is sent only once the data that it describes are durable.
+//! peer is sent only once the data that it describes are durable. The peer gets a refusal instead if the epoch has
+//! changed, or the virtual node has been wounded, since the scan began.
 //!
 //! A repair pull sends the same request to the other replica and to the local store, and compares the answers.
 
@@ -106,6 +107,8 @@ pub(crate) struct StoreScan {
     task: Task,
     /// The state of this shard when the scan began.
     source_state: SourceState,
+    /// The epoch in which the scan began.
+    epoch: u64,
     /// The token ranges still to be read, in ascending order.
     rest: VecDeque<TokenRange>,
 }
@@ -225,8 +228,8 @@ pub(crate) fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let mut store_scan =
-        StoreScan { requester, group, task, source_state: SourceState::of(group, cx), rest: VecDeque::new() };
+    let (source_state, epoch) = (SourceState::of(group, cx), cx.state.view.epoch);
+    let mut store_scan = StoreScan { requester, group, task, source_state, epoch, rest: VecDeque::new() };
     store_scan.plan(cx);
     let ticket = operations.insert(Operation::StoreScan(Box::new(store_scan)), None);
     if let ScanRequester::Peer(question) = requester {
@@ -308,6 +311,7 @@ fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
 /// required.
 pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.remove(ticket) else { return };
+    let refusal = store_scan.why_outdated(cx);
     let StoreScan { requester, group, task, source_state, .. } = *store_scan;
     match requester {
         ScanRequester::Pull(pull) => pull::surveyed(pull, task, operations, cx),
@@ -315,6 +319,9 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
         ScanRequester::Peer(question) => {
             cx.state.repair.surveys.retain(|store_scan| store_scan.ticket != ticket);
             let PeerRequest { peer, ticket, .. } = question;
+            if let Some(refusal) = refusal {
+                return cx.send_back(peer, PeerMessage::PullRefused { ticket, refusal });
+            }
             let answer = match task {
                 Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
                 Task::Changes(scan) => {
@@ -343,6 +350,21 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
 }
 
 impl StoreScan {
+    /// The reason why a peer must not rely on this scan, if there is one.
+    ///
+    /// An answer is stamped with the current epoch, and the peer concludes that it has all writes of earlier epochs.
+    /// A scan that began in such an epoch lacks the writes that arrived behind its position. Likewise, a scan that has
+    /// met damage omits objects, although its `source_state` says that this replica is intact.
+    fn why_outdated(&self, cx: &Context<'_>) -> Option<Refusal> {
+        if is_planted(Planted::OutdatedScanAnswered) {
+            return None;
+        }
+        if self.epoch != cx.state.view.epoch {
+            return Some(Refusal::EpochTooOld);
+        }
+        (self.source_state.is_whole && cx.state.repair.wounds.touch(self.group.vnode)).then_some(Refusal::Unreadable)
+    }
+
     /// True if the current step has read all its token ranges, but the Merkle tree digests need a further step.
     fn has_step_left(&self) -> bool {
         self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())

@@ -8,4 +8,5 @@ mod cursors;
 mod differences;
 mod fills;
 mod losses;
+mod outdated_scans;
 mod world;

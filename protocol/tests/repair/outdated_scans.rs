@@ -1,0 +1,79 @@
+//! A scan for a peer's repair is refused if its answer would claim more than the scan has read.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use rondo_protocol::event::Event;
+use rondo_protocol::repair::TreeNode;
+use rondo_protocol::repair::messages::Wanted;
+use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode};
+use rondo_protocol::ticket::Ticket;
+use rondo_protocol::wire::peer::PeerMessage;
+use rondo_protocol::wire::reply::Refusal;
+
+use super::world::{Shape, World, key_where, version};
+
+const GROUP: ReplicaGroup = ReplicaGroup { vnode: VNode(0), copies: Copies::steady(2) };
+const TICKET: Ticket = Ticket { index: 7, generation: 7 };
+
+/// One node and a guest. The rate of repair makes a scan of [`kept`] rest for a second before it answers.
+fn shape() -> Shape {
+    Shape { nodes: vec!["n1"], guests: vec!["guest"], repair_rate: 100_000, ..Shape::default() }
+}
+
+fn kept(number: usize) -> ObjectKey {
+    let ring = shape().view(1, "n1").ring.clone();
+    key_where(|key| ring.vnode(key.token()) == GROUP.vnode && key.key().ends_with(number.to_string().as_bytes()))
+}
+
+/// The guest asks in `epoch` for all objects. Returns the refusal, or the number of objects in an answer that says that
+/// the node is intact.
+fn ask(epoch: u64, before: impl FnOnce(&mut World), meanwhile: impl FnOnce(&mut World)) -> Result<usize, Refusal> {
+    let mut world = shape().build();
+    world.nodes[0].keep(&kept(0), &version(1, -1000, 100_000));
+    before(&mut world);
+    let wanted = vec![Wanted { part: TreeNode::WHOLE, known: Vec::new() }];
+    world.say_in(epoch, "guest", 0, PeerMessage::Want { ticket: TICKET, group: GROUP, wanted, objects_max: 10 });
+    world.pass(Duration::from_millis(1));
+    meanwhile(&mut world);
+    world.pass(Duration::from_secs(5));
+    world.told.retain(|message| !matches!(message, PeerMessage::Replicated { .. }));
+    match &world.told[..] {
+        [PeerMessage::Objects { objects, source_state, .. }] if source_state.is_whole => Ok(objects.len()),
+        [PeerMessage::PullRefused { refusal, .. }] => Err(*refusal),
+        told => panic!("{told:?}"),
+    }
+}
+
+/// The node takes a write of epoch 1 behind the scan, and then adopts the epoch of the guest.
+fn ask_across_epochs() -> Result<usize, Refusal> {
+    let write_and_adopt = |world: &mut World| {
+        world.write(0, kept(1), version(1, -500, 10));
+        assert_eq!(world.nodes[0].store.len(), 2);
+        world.deliver(0, Event::ViewChanged { view: shape().view(2, "n1") });
+    };
+    ask(2, |_| {}, write_and_adopt)
+}
+
+fn ask_for_damaged_object() -> Result<usize, Refusal> {
+    ask(1, |world| world.nodes[0].damaged = BTreeSet::from([kept(0).token()]), |_| {})
+}
+
+#[test]
+fn a_scan_that_began_in_the_former_epoch_is_refused() {
+    assert_eq!(ask(1, |_| {}, |_| {}), Ok(1));
+    assert_eq!(ask_across_epochs(), Err(Refusal::EpochTooOld));
+}
+
+#[test]
+fn a_scan_that_has_met_damage_is_not_answered_as_intact() {
+    assert_eq!(ask_for_damaged_object(), Err(Refusal::Unreadable));
+}
+
+#[test]
+#[cfg(feature = "planted")]
+fn the_answers_to_these_scans_would_each_lack_an_object() {
+    use rondo_protocol::planted::{Planted, plant};
+    plant(Some(Planted::OutdatedScanAnswered));
+    assert_eq!((ask_across_epochs(), ask_for_damaged_object()), (Ok(1), Ok(0)));
+}
