@@ -27,6 +27,7 @@ pub mod node;
 pub mod now;
 pub mod object;
 pub mod planted;
+pub mod probe;
 pub mod register;
 pub mod repair;
 pub mod replica;

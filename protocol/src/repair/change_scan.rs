@@ -17,6 +17,7 @@ use crate::limits::{
 };
 use crate::now::Instant;
 use crate::object::KeyedObject;
+use crate::probe::{self, Probe};
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Lsn;
 
@@ -82,7 +83,7 @@ impl ChangeScan {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
         let goes_on = match &mut self.stage {
             ChangeStage::Naming(marks) => {
-                let has_room = marks.len() < NAMED_CHANGES;
+                let has_room = marks.len() < probe::small(NAMED_CHANGES);
                 marks.extend(has_room.then_some((token, mark)));
                 has_room
             }
@@ -90,7 +91,7 @@ impl ChangeScan {
                 *gap += 1;
                 true
             }
-            ChangeStage::Listing { objects, .. } if OBJECTS_ANSWER_MAX <= *objects => false,
+            ChangeStage::Listing { objects, .. } if probe::small(OBJECTS_ANSWER_MAX) <= *objects => false,
             ChangeStage::Listing { lacking, objects, gap } => {
                 match lacking.last_mut().filter(|range| *gap <= RANGE_GAP_OBJECTS_MAX || range.last == token) {
                     Some(range) => range.last = token,
@@ -105,13 +106,14 @@ impl ChangeScan {
                 *bytes += keyed.bytes();
                 // Leave out an object that would overflow the answer, unless it is the first. A message can hold one
                 // object of maximum size, but nothing more.
-                let is_full = OBJECTS_ANSWER_BYTES < *bytes || OBJECTS_ANSWER_MAX <= objects.len();
+                let is_full = OBJECTS_ANSWER_BYTES < *bytes || probe::small(OBJECTS_ANSWER_MAX) <= objects.len();
                 let has_room = (objects.is_empty() || !is_full) && take_room(keyed.bytes());
                 objects.extend(has_room.then_some(keyed));
                 has_room
             }
         };
         if !goes_on {
+            probe::reach(Probe::ChangeScanFull);
             self.next = Some(token);
         }
         goes_on
@@ -121,6 +123,7 @@ impl ChangeScan {
     /// cleared. When the first pass (digests only) ends, `rest` becomes the ranges whose full objects must be read.
     pub(super) fn after_page(&mut self, rest: &mut VecDeque<TokenRange>, now: Instant) {
         if let Some(unread) = rest.front().filter(|_| self.ends_at <= now) {
+            probe::reach(Probe::ChangeScanOutOfTime);
             self.next = Some(unread.first);
             rest.clear();
         }

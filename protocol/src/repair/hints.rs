@@ -20,6 +20,7 @@ use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL, HINT_VNODE_PART};
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode, shard_of};
 use crate::view::ClusterView;
 use crate::wire::peer::PeerMessage;
@@ -107,6 +108,9 @@ impl Hints {
         let of_group = self.held.get(&group).map_or(0, |held| held.bytes);
         let (bytes, bytes_max) = (bytes as u64, self.bytes_max);
         let is_full = bytes_max / HINT_VNODE_PART < of_group + bytes || bytes_max < self.bytes + bytes;
+        if is_full {
+            probe::reach(Probe::HintsFull);
+        }
         if is_full || self.count != Count::Done { Err(Refusal::HintsFull) } else { Ok(()) }
     }
 

@@ -28,6 +28,7 @@ use crate::effect::Effect;
 use crate::limits::{INGEST_AFTER, INGEST_BYTES};
 use crate::now::Instant;
 use crate::object::KeyedObject;
+use crate::probe::{self, Probe};
 use crate::ring::{ReplicaGroup, TokenRange, VNode};
 use crate::watch::feed;
 
@@ -138,6 +139,7 @@ impl Ingest {
     pub(super) fn forget(&mut self) {
         (self.gathered, self.leaves_at) = (Batch::default(), None);
         if let Some(write) = &mut self.under_way {
+            probe::reach(Probe::RingChangesDuringBulkWrite);
             (write.tasks, write.later, write.is_outdated) = (Vec::new(), VecDeque::new(), true);
         }
     }

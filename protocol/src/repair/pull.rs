@@ -33,6 +33,7 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::ring::{ReplicaGroup, Token, TokenRange};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
@@ -185,6 +186,7 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     if pull.end < cx.now.instant {
+        probe::reach(Probe::PullOutOfTime);
         // The repair session has timed out. Drop its cursor, so that the retry compares Merkle trees. A comparison
         // keeps its computed hashes across retries, whereas incremental repair would start from scratch.
         pull.give_up_cursor(cx);
@@ -297,6 +299,7 @@ pub(crate) fn refused(ticket: Ticket, from: PeerShard, operations: &mut InFlight
 /// was downgraded to a version without incremental repair.
 pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(pull) = pull_from(from, ticket, operations) {
+        probe::reach(Probe::CursorAtOldPeer);
         pull.give_up_cursor(cx);
         fail(ticket, operations, cx);
     }

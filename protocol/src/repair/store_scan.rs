@@ -32,6 +32,7 @@ use crate::limits::{
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::replica::PeerRequest;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::ticket::{Lsn, Ticket};
@@ -138,7 +139,7 @@ impl Task {
 
     fn give(wanted: Vec<Wanted>, objects_max: u16) -> Task {
         let wanted = wanted.into_iter().map(|Wanted { part, known }| (part, known.into_iter().collect())).collect();
-        let objects_max = usize::from(objects_max).min(OBJECTS_ANSWER_MAX);
+        let objects_max = usize::from(objects_max).min(probe::small(OBJECTS_ANSWER_MAX));
         Task::Give { wanted, objects_max, objects: Vec::new(), lsns: Vec::new(), bytes: 0, left: 0 }
     }
 }
@@ -191,7 +192,11 @@ fn admit(
     }
     let of_peer = surveys.iter().filter(|store_scan| store_scan.peer == question.peer).count();
     let has_room = surveys.len() < SURVEYS_MAX && of_peer < SURVEYS_PEER_MAX && operations.has_room();
-    if has_room { Ok(()) } else { Err(Refusal::Busy) }
+    if !has_room {
+        probe::reach(Probe::TooManyPeerScans);
+        return Err(Refusal::Busy);
+    }
+    Ok(())
 }
 
 #[derive(Debug)]
@@ -320,6 +325,8 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
             cx.state.repair.surveys.retain(|store_scan| store_scan.ticket != ticket);
             let PeerRequest { peer, ticket, .. } = question;
             if let Some(refusal) = refusal {
+                let is_of_epoch = refusal == Refusal::EpochTooOld;
+                probe::reach(if is_of_epoch { Probe::PeerScanOutlivesEpoch } else { Probe::PeerScanMeetsDamage });
                 return cx.send_back(peer, PeerMessage::PullRefused { ticket, refusal });
             }
             let answer = match task {
@@ -466,6 +473,7 @@ impl StoreScan {
                 if is_full && !objects.is_empty()
                     || !take_room(&mut cx.state.repair.surveys, self.requester, self.group, more)
                 {
+                    probe::reach(Probe::ObjectsAnswerFull);
                     *left = u16::try_from(wanted.len() - place).unwrap_or(u16::MAX);
                     return false;
                 }
@@ -475,6 +483,7 @@ impl StoreScan {
             Task::Doubt { marks, until, .. } => {
                 let is_old = found.object.is_some_and(|object| object.touched() <= *until);
                 if marks.contains(&mark) && is_old && cx.state.durability.check_append(true).is_ok() {
+                    probe::reach(Probe::ResurrectedObjectRemoved);
                     cx.remove(self.group, &found.key);
                 }
             }

@@ -14,6 +14,7 @@ use crate::effect::Effect;
 use crate::limits::DAMAGED_KEYS_MAX;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 use crate::watch::feed::{self, timeline};
 
@@ -129,6 +130,7 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
         cx.state.stats.vnodes_healed += 1;
         let heard = repair.wounds.heard.remove(&vnode).unwrap_or_default();
         if heard.is_doubtful && heard.has_objects {
+            probe::reach(Probe::HealedFromWoundedSource);
             repair.wounds.uncertain.insert(vnode, ranges);
             cx.state.stats.heals_uncertain += 1;
         }
@@ -160,6 +162,7 @@ fn clean_up(cx: &mut Context<'_>) {
     for key in damaged.cloned().collect::<Vec<_>>() {
         let has_others = |group: &ReplicaGroup| 1 < cx.state.view.placement(*group).ring.count();
         if let Some(group) = cx.state.group(&key).filter(has_others) {
+            probe::reach(Probe::DamagedObjectRemoved);
             cx.remove(group, &key);
         }
     }

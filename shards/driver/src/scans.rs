@@ -6,6 +6,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::{ScannedObject, ScannedPage};
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::probe;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::ticket::Ticket;
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
@@ -26,7 +27,7 @@ impl Shard {
         keyspace: Option<Bytes>,
     ) {
         let ranges = ranges.iter().map(|range| (range.first.0, range.last.0)).collect();
-        let (bytes_max, entries_max) = (SCAN_BYTES_MAX, SCAN_ENTRIES_MAX);
+        let (bytes_max, entries_max) = (SCAN_BYTES_MAX, probe::small(SCAN_ENTRIES_MAX));
         let scan = Scan { tag: ticket.to_u64(), ranges, whole, since, keyspace, bytes_max, entries_max };
         match self.store.scan_in_memory(scan) {
             Ok(scanned) => self.follow_ups.push_back(page_of(scanned, self.store.wounds())),

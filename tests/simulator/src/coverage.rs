@@ -6,6 +6,8 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
+use rondo_protocol::probe::Probe;
+
 use crate::checkers::Violation;
 use crate::fault::FaultKind;
 use crate::history::{History, Outcome};
@@ -68,6 +70,8 @@ pub struct Coverage {
     pub sweeps: u64,
     /// Losses of stored data that the cluster had to survive without any excuse.
     pub survivable_losses: u64,
+    /// The number of runs that reached each rare branch.
+    pub probes: BTreeMap<Probe, u64>,
     /// Effects of faults, by kind.
     pub effects: BTreeMap<FaultKind, u64>,
     /// The number of runs in which each kind of fault was enabled.
@@ -133,6 +137,9 @@ impl Coverage {
         self.survivable_losses += other.survivable_losses;
         for (kind, times) in &other.effects {
             *self.effects.entry(*kind).or_default() += times;
+        }
+        for (probe, runs) in &other.probes {
+            *self.probes.entry(*probe).or_default() += runs;
         }
         for (kind, runs) in &other.enabled {
             *self.enabled.entry(*kind).or_default() += runs;
@@ -228,6 +235,10 @@ impl fmt::Display for Coverage {
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         writeln!(f, "{} losses of stored data that excused nothing", self.survivable_losses)?;
+        write!(f, "runs that reached rare branches:")?;
+        self.probes.iter().try_for_each(|(probe, runs)| write!(f, " {probe:?} {runs}"))?;
+        let unreached: Vec<&Probe> = Probe::ALL.iter().filter(|probe| !self.probes.contains_key(probe)).collect();
+        writeln!(f, "\nrare branches that no run reached: {unreached:?}")?;
         write!(f, "faults that had an effect:")?;
         for (kind, times) in &self.effects {
             write!(f, " {kind:?} {times}")?;
@@ -290,6 +301,15 @@ mod tests {
     fn runs_without_a_delayed_send_are_no_success() {
         let coverage = Coverage { sends_delayed: 0, ..full(ENABLED_RUNS_MIN) };
         assert!(coverage.check().is_err_and(|violation| violation.what.contains("no shard delayed")));
+    }
+
+    #[test]
+    fn the_probes_that_no_run_reached_are_named() {
+        let mut total = Coverage::default();
+        for probe in Probe::ALL.iter().filter(|probe| **probe != Probe::HintsFull) {
+            total.add(&Coverage { probes: [(*probe, 1)].into(), ..Coverage::default() });
+        }
+        assert!(total.to_string().contains("no run reached: [HintsFull]"), "{total}");
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Mood {
 }
 
 /// The kinds of fault whose effects the coverage check counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub enum FaultKind {
     /// A peer message was lost on an open link.
     Drop,
@@ -173,6 +173,10 @@ pub enum FaultKind {
     NewKeyspace,
     /// The members agreed on a change of users. The first such change also records their node keys.
     NewUsers,
+    /// A link was opened with an earlier version of the peer protocol.
+    OldPeer,
+    /// A small limit cut an answer of repair short.
+    SmallLimits,
 }
 
 impl fmt::Display for Seat {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use clap::{Parser, Subcommand, ValueEnum};
 use mimalloc::MiMalloc;
 use rondo_simulator::coverage::Coverage;
+use rondo_simulator::fault::FaultKind;
 use rondo_simulator::gossip::GossipReport;
 use rondo_simulator::objective::{self, Event, Figures, Scale};
 use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
@@ -48,6 +49,9 @@ enum Command {
         /// The number of threads that run seeds in parallel.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
+        /// Skip the seeds that enable none of these kinds of fault.
+        #[arg(long, value_delimiter = ',', hide_possible_values = true)]
+        with: Vec<FaultKind>,
         /// Print a line for each seed.
         #[arg(long)]
         verbose: bool,
@@ -103,8 +107,8 @@ enum Command {
 
 fn main() -> ExitCode {
     match Arguments::parse().command {
-        Command::Run { seeds, from, jobs, verbose, trace, tail } => {
-            run(from..from + seeds, jobs.max(1), verbose, trace.then_some(tail))
+        Command::Run { seeds, from, jobs, with, verbose, trace, tail } => {
+            run(from..from + seeds, &with, jobs.max(1), verbose, trace.then_some(tail))
         }
         Command::Planted { .. } if !cfg!(feature = "planted") => {
             eprintln!("this build has no planted bugs: cargo simulate planted");
@@ -120,7 +124,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(seeds: core::ops::Range<u64>, jobs: usize, verbose: bool, tail: Option<usize>) -> ExitCode {
+fn run(seeds: core::ops::Range<u64>, with: &[FaultKind], jobs: usize, verbose: bool, tail: Option<usize>) -> ExitCode {
     let began = Instant::now();
     let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
     let (sender, reports) = mpsc::channel();
@@ -132,6 +136,9 @@ fn run(seeds: core::ops::Range<u64>, jobs: usize, verbose: bool, tail: Option<us
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if seed >= end || stop.load(Ordering::Relaxed) {
                         return;
+                    }
+                    if !with.is_empty() && !simulation::profile_of(seed).enabled().any(|kind| with.contains(&kind)) {
+                        continue;
                     }
                     let report = catch_unwind(|| simulation::run_seed(seed, tail.is_some())).unwrap_or_else(|panic| {
                         stop.store(true, Ordering::Relaxed);

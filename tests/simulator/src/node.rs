@@ -12,6 +12,7 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{self, Planted};
 use rondo_protocol::topology::DurableState;
+use rondo_protocol::wire::PeerVersion;
 use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::{Recovered, StorageError};
 
@@ -56,6 +57,8 @@ pub struct Node {
     /// The peer address.
     pub address: String,
     pub disk: u64,
+    /// The highest version of the peer protocol that the current life speaks.
+    pub peer_version: PeerVersion,
     /// The durable topology state.
     pub durable_state: Option<DurableState>,
     /// The topology state that is being written and is not yet durable.
@@ -128,6 +131,7 @@ impl Node {
             connections: BTreeMap::new(),
             address: first_address(seat),
             disk: first_disk(seat),
+            peer_version: PeerVersion::HIGHEST,
             durable_state: None,
             keeping: None,
             knocks_at: Instant(0),

@@ -52,6 +52,20 @@ pub struct Profile {
     pub checks_status: bool,
     /// Whether cores and disks take time, so that latencies mean something: see [`crate::costs`].
     pub has_costs: bool,
+    /// Whether each start of a node draws the highest version of the peer protocol that it speaks.
+    pub has_old_peers: bool,
+    pub small_limits: Option<SmallLimits>,
+}
+
+/// Limits that the few keys of a run can reach.
+#[derive(Clone, Copy, Debug)]
+pub struct SmallLimits {
+    /// The most entries in a page of a scan, and objects in an answer of repair: see [`rondo_protocol::probe::small`].
+    pub count_max: usize,
+    pub hint_bytes_max: u64,
+    /// The bytes that may wait for the log before the store is overloaded.
+    pub pending_bytes_max: usize,
+    pub segment_bytes: u64,
 }
 
 /// The latency and the fault rates of the network.
@@ -179,6 +193,8 @@ impl Profile {
             is_cold: false,
             checks_status: false,
             has_costs: false,
+            has_old_peers: false,
+            small_limits: None,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -202,6 +218,13 @@ impl Profile {
     pub fn vary(&mut self, random: &mut Random) {
         // The loss of most keepers takes several disks at once.
         self.survives_losses = random.happens(Permille(750)) && !self.steps.has(&[FaultKind::Recovered]);
+        self.has_old_peers = random.happens(Permille(150));
+        self.small_limits = random.happens(Permille(150)).then(|| SmallLimits {
+            count_max: *random.pick(&[1, 2, 4]),
+            hint_bytes_max: *random.pick(&[16 << 10, 256 << 10]),
+            pending_bytes_max: *random.pick(&[8 << 10, 64 << 10]),
+            segment_bytes: *random.pick(&[32 << 10, 64 << 10]),
+        });
     }
 
     /// Makes epoch changes frequent, by altering a keyspace without moving keys, while many registers are changed.
@@ -258,6 +281,8 @@ impl Profile {
             is_cold: false,
             checks_status: false,
             has_costs: false,
+            has_old_peers: false,
+            small_limits: None,
         }
     }
 
@@ -296,6 +321,8 @@ impl Profile {
             (FaultKind::LostBytes, crashes),
             (FaultKind::TornWrite, crashes && disk.kept.0 + disk.garbled.0 > 0),
             (FaultKind::FailedSync, steps.has(&[FaultKind::FailedWrite])),
+            (FaultKind::OldPeer, self.has_old_peers),
+            (FaultKind::SmallLimits, self.small_limits.is_some()),
         ];
         steps.by_kind().map(|(kind, weight)| (kind, weight > 0)).into_iter().chain(beside_steps)
     }
@@ -453,7 +480,7 @@ mod tests {
 
     #[test]
     fn a_hundred_seeds_switch_every_fault_on_and_off() {
-        let drawn = (0..100).map(|seed| Profile::draw(&mut Random::from_seed(seed)).switches().collect());
+        let drawn = (0..100).map(|seed| crate::simulation::profile_of(seed).switches().collect());
         let drawn: Vec<BTreeMap<FaultKind, bool>> = drawn.collect();
         for kind in drawn[0].keys() {
             assert!(drawn.iter().any(|switches| switches[kind]), "{kind:?} is never on");

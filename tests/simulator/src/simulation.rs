@@ -8,6 +8,7 @@ use rondo_protocol::causality::Ballot;
 use rondo_protocol::limits::SWEEP_INTERVAL;
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::probe::{Probe, is_reached};
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::ObjectKey;
@@ -104,6 +105,12 @@ pub fn report(mut world: World, verdict: Result<(), Violation>, script: Vec<Stri
         world.coverage.met_times(FaultKind::HungDisk, trouble.hung);
         world.coverage.met_times(FaultKind::SlowDisk, trouble.slow);
     }
+    world.coverage.probes = Probe::ALL.iter().filter(|probe| is_reached(**probe)).map(|probe| (*probe, 1)).collect();
+    if world.profile.small_limits.is_some()
+        && (is_reached(Probe::ObjectsAnswerFull) || is_reached(Probe::ChangeScanFull))
+    {
+        world.coverage.met(FaultKind::SmallLimits);
+    }
     world.coverage.count_history(&world.history);
     world.coverage.dots = world.dots.count() as u64;
     for kind in world.profile.enabled() {
@@ -159,6 +166,7 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     let is_swept = sweep(world)?;
     let (copies, healed_at) = (collect(world), world.now());
     read_all(world)?;
+    world.end_refused_lists();
     world.run(SETTLE_TIME, |_| false)?;
     limits::check_copies(&copies)?;
     for shard in world.shards() {

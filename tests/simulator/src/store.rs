@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use rondo_protocol::probe;
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::{BackupChain, locate};
 use rondo_storage::{
@@ -191,7 +192,7 @@ impl SortedStore for SharedStore {
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.state().runs.export(first, last, bytes_max, keep)
+        self.state().runs.export(first, last, probe::small(bytes_max), keep)
     }
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.task(1, |runs| runs.checkpoint(table))

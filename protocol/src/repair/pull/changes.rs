@@ -9,6 +9,7 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::node::PeerShard;
+use crate::probe::{self, Probe};
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAnswer, ChangeAsk, SourceState};
 use crate::repair::scheduler::PullPosition;
@@ -85,6 +86,7 @@ pub(crate) fn on_changes(
         return fail(ticket, operations, cx);
     }
     let Some(ChangeAnswer { is_behind, next, objects, .. }) = answer else {
+        probe::reach(Probe::CursorRefused);
         pull.give_up_cursor(cx);
         return go_on(ticket, operations, cx);
     };

@@ -12,6 +12,7 @@ use crate::limits::MERGED_OBJECTS_MAX;
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_any_planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::repair::messages::SourceState;
 use crate::repair::rate_limiter::RepairTraffic;
 use crate::repair::store_scan::{self, ScanRequester, Task};
@@ -99,7 +100,8 @@ pub(super) fn take_in(
 /// Merges the next [`MERGED_OBJECTS_MAX`] objects of an answer. Requests run between two such steps.
 pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
-    let objects: Vec<_> = pull.unmerged.drain(..pull.unmerged.len().min(MERGED_OBJECTS_MAX.into())).collect();
+    let objects: Vec<_> =
+        pull.unmerged.drain(..pull.unmerged.len().min(probe::small(MERGED_OBJECTS_MAX.into()))).collect();
     pull.stage = PullStage::Merging { left: objects.len() };
     let deadline = cx.now.instant + pull.patience();
     operations.wake_at(ticket, deadline);
@@ -114,6 +116,7 @@ pub(super) fn merge_some(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
 /// follows the import deals with it.
 fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    probe::reach(Probe::FillByObjects);
     pull.has_filled = true;
     pull.refusal = cx.state.durability.check_append(false).err();
     if pull.refusal.is_some() {

@@ -9,6 +9,7 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::limits::{FILL_RANGE_OBJECTS, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN};
 use crate::node::PeerShard;
+use crate::probe::{self, Probe};
 use crate::repair::ingest;
 use crate::repair::messages::{RecordPage, SourceState};
 use crate::repair::rate_limiter::RepairTraffic;
@@ -57,6 +58,9 @@ pub(crate) fn on_records(
     let is_progress = next.is_none_or(|next| first < next && next <= asked.last);
     if !pull.accept_answer(epoch, source_state) || !source_state.is_whole || !is_progress || pull.refusal.is_some() {
         return fail(ticket, operations, cx);
+    }
+    if next.is_some() {
+        probe::reach(Probe::FillPageContinued);
     }
     pull.filling = next.map(|next| TokenRange { first: next, ..asked });
     (pull.has_filled, pull.record_bytes) = (true, pull.record_bytes + records.len());

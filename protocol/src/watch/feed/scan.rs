@@ -17,6 +17,7 @@ use crate::encoding::fields;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{FEED_OVERLAP, FEED_SCANS_MAX, SCAN_RANGES_MAX};
 use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
 use crate::repair::hints::own_vnodes;
 use crate::ring::{ReplicaGroup, Token, TokenRange};
 use crate::ticket::{Lsn, Ticket};
@@ -73,9 +74,11 @@ pub(super) fn begin(
     if let FeedStart::After(resume) = request.query.filter.start
         && (is_swept(resume.floor) || serve::is_undone(resume.watermark.time, cx.state))
     {
+        probe::reach(Probe::FeedCursorExpired);
         return serve::reject(&request, FeedStatus::Expired, cx);
     }
     if FEED_SCANS_MAX <= cx.state.feeds.scans || !operations.has_room() {
+        probe::reach(Probe::TooManyFeedScans);
         return serve::refuse(&request, Refusal::Busy, cx);
     }
     let (watermark, tail) = (serve::watermark(cx), cx.state.feeds.tail.end());
@@ -124,6 +127,7 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
     cx.state.feeds.scans -= 1;
     cx.state.stats.feed_scanned_keys += (found.objects.len() + found.skipped) as u64;
     if generation != cx.state.feeds.tail.end().generation || serve::admit(&request, cx.state).is_err() {
+        probe::reach(Probe::FeedScanRestarted);
         return serve::begin(request, operations, cx);
     }
     if found.has_loss && cx.state.view.has_one_copy(&request.query.filter.selection.keyspace) {
@@ -133,6 +137,7 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
     let mut next = found.upto.unwrap_or(last).0.checked_add(1).map(Token);
     for object in found.objects.iter().filter(|object| request.query.filter.selection.contains(&object.key)) {
         if digest_to_notify(object, method, cx).is_some_and(|digest| !page.add(&object.key, digest)) {
+            probe::reach(Probe::FeedPageFull);
             next = Some(object.key.token());
             break;
         }

@@ -16,6 +16,7 @@ use super::run_set::RunSet;
 use super::state::StoreState;
 use crate::disk::DiskFile;
 use core::sync::atomic::Ordering;
+use rondo_protocol::probe::{self, Probe};
 use std::io;
 
 /// The outcome of a step of compaction.
@@ -49,6 +50,7 @@ impl<D: RunDisk> StoreState<D> {
         self.count_replaced(run_set)?;
         // Do not merge while a run file is missing, because the merged run would cover the gap and hide the loss.
         if !run_set.gaps().is_empty() {
+            probe::reach(Probe::MergeWaitsForMissingRun);
             return Ok(Compacted::Idle);
         }
         let (horizon, is_full) = (self.horizon.load(Ordering::Relaxed), self.is_full());
@@ -62,7 +64,7 @@ impl<D: RunDisk> StoreState<D> {
                 Fit::Piece(bytes) if cut.is_none() && run_set.within(merge.area).all(|part| part.run.may_punch()) => {
                     cut = Some((merge, bytes));
                 }
-                Fit::Piece(_) | Fit::None => {}
+                Fit::Piece(_) | Fit::None => probe::reach(Probe::MergeLacksSpace),
             }
             // On a full disk, keep looking for a merge whose whole output fits. Writing the output in small pieces
             // would create many files.

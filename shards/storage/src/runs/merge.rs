@@ -13,6 +13,7 @@ use super::writer::RunWriter;
 use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
+use rondo_protocol::probe::{self, Probe};
 use std::io;
 
 /// The temporary name of a compaction's output file while it is being written.
@@ -84,6 +85,7 @@ impl<D: RunDisk> StoreState<D> {
                 } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
                     && !is_planted(StorageBug::PurgeUncoversOlder)
                 {
+                    probe::reach(Probe::MergeKeepsRemoval);
                     // Keep a tombstone while an older run (SSTable) still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 }
@@ -101,6 +103,8 @@ impl<D: RunDisk> StoreState<D> {
                 // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
                 // Any later damage there must be reported as a new loss.
                 lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
+            } else {
+                probe::reach(Probe::MergeOvertaken);
             }
             if let Some(piece) = piece.filter(|_| !drops_replaced) {
                 piece.usage().dead_bytes = dead.saturating_sub(merged.replaced_bytes);
@@ -122,6 +126,7 @@ pub(super) fn copy_record<D: RunDisk>(
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(run = %merged.run_of(newest).name, %error, "a record in a data file is corrupt and cannot \
                 be read; it is marked as lost on this node");
+            probe::reach(Probe::MergeMeetsDamage);
             writer.append(&newest.key, newest.entry.lsn, Kind::Lost, &[])
         }
         Err(error) => Err(error),

@@ -7,12 +7,12 @@ use rondo_driver::ExpectedKey;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::wire::PeerHello;
 use rondo_protocol::wire::peer::PeerMessage;
+use rondo_protocol::wire::{PeerHello, PeerVersion};
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
 use crate::cluster;
-use crate::fault::Seat;
+use crate::fault::{FaultKind, Seat};
 use crate::network::End;
 use crate::shard::{LinkCommand, SimShard};
 
@@ -151,7 +151,9 @@ impl World {
         }
     }
 
-    fn take_call(&mut self, of: ShardLife, end: End, hello: PeerHello, expected: ExpectedKey) {
+    fn take_call(&mut self, of: ShardLife, end: End, mut hello: PeerHello, expected: ExpectedKey) {
+        let seats = self.network.holder(end.other()).map(|(caller, _)| caller.seat).into_iter().chain([of.seat]);
+        hello.version_max = seats.map(|seat| self.nodes[seat.0].peer_version as u8).fold(hello.version_max, u8::min);
         let (mut answer, mut farewell, to) = (Err(DialFailure::Refused), None, hello.target);
         let key_of = |seat: Seat| cluster::node_key(self.nodes[seat.0].disk);
         if matches!(expected, ExpectedKey::Known(key) if key != key_of(of.seat)) {
@@ -172,6 +174,7 @@ impl World {
             Err(failure) => return self.signal_at(end.other(), Heard::Nothing { to, failure }),
         };
         if self.network.name(end, link) {
+            self.coverage.met_times(FaultKind::OldPeer, u64::from(welcome.1 < PeerVersion::HIGHEST));
             self.signal_at(end.other(), Heard::Welcome(Box::new(welcome)));
         }
         self.act(of, "link", SimShard::go_on);

@@ -12,10 +12,12 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Origin;
+use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, QuorumKind, RequestOptions};
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
+use crate::fault::Seat;
 use crate::random::Random;
 
 const KEYSPACE: &[u8] = b"lww";
@@ -38,7 +40,7 @@ pub(super) struct Lists {
     met: [u32; LASTING_KEYS],
     answers: Vec<DataReply>,
     awaited: usize,
-    /// Whether a listing has completed after the faults ended.
+    /// Whether a listing has completed after the faults ended, or cannot complete.
     has_ended: bool,
 }
 
@@ -67,6 +69,12 @@ impl Lists {
 impl World {
     pub fn begin_lists(&mut self) {
         self.list_turn_in(Duration::from_millis(5));
+    }
+
+    /// Stops the client if a member is too old to list keys. It would otherwise repeat its refused request for ever.
+    pub(crate) fn end_refused_lists(&mut self) {
+        let is_too_old = |seat: &Seat| self.nodes[seat.0].peer_version < PeerVersion::Two;
+        self.lists.has_ended |= self.cluster.members().iter().any(is_too_old);
     }
 
     fn list_turn_in(&mut self, time: Duration) {

@@ -31,6 +31,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
+use rondo_protocol::probe;
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::watch::ChangesRequest;
 use rondo_protocol::wire::PeerAdmitted;
@@ -103,6 +104,8 @@ pub struct World {
     watchers: Watchers,
     /// A separate random number generator for the register clients.
     register_random: Random,
+    /// A separate random number generator for the versions of the peer protocol.
+    version_random: Random,
     /// The number of each register client's latest scheduled turn. Earlier turns are ignored.
     register_turns: Vec<u64>,
     /// The dials in progress.
@@ -216,6 +219,7 @@ impl World {
     /// A world in which nothing runs yet.
     pub fn new(profile: Profile, seed: u64, readable: bool) -> World {
         let mut random = Random::from_seed(seed ^ 0x0057_0a1d);
+        probe::reset(profile.small_limits.map_or(usize::MAX, |small| small.count_max));
         let cluster = Cluster::new(&profile);
         let mut nodes = Vec::new();
         for seat in cluster.seats() {
@@ -253,6 +257,7 @@ impl World {
             redis: RedisWorld::new(Random::from_seed(seed ^ 0x4ed1_57e2)),
             watchers: Watchers::new(Random::from_seed(seed ^ 0x3a7c_57e2)),
             register_random: Random::from_seed(seed ^ 0x7e91_57e2),
+            version_random: Random::from_seed(seed ^ 0x9ee4_57e2),
             register_turns: vec![0; profile.registers.clients],
             dials: BTreeSet::new(),
             connections: 0,

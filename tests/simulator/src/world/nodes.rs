@@ -8,6 +8,7 @@ use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::topology::TopologyChange;
 use rondo_protocol::view::Keyspace;
+use rondo_protocol::wire::PeerVersion;
 use rondo_storage::{RecoverOptions, StoreLimits, WalLimits, recover};
 
 use super::{Occurrence, ShardLife, World};
@@ -36,6 +37,11 @@ const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
     pending_bytes_max: 1 << 24,
 };
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
+/// Half of the starts have the current version, so that most clusters are mixed, and nodes are upgraded and downgraded.
+const PEER_VERSIONS: [PeerVersion; 6] = {
+    use PeerVersion::{One, Three, Two};
+    [One, Two, Three, PeerVersion::HIGHEST, PeerVersion::HIGHEST, PeerVersion::HIGHEST]
+};
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
 
@@ -181,21 +187,19 @@ impl World {
         }
         let vnode_bits = durable_state.topology.vnode_bits.get();
         let is_founding = self.is_founding(seat);
+        let (store, wal) = (self.store_limits(), self.wal_limits());
         let node = &mut self.nodes[seat.0];
         node.durable_state = Some(durable_state);
+        if self.profile.has_old_peers {
+            node.peer_version = *self.version_random.pick(&PEER_VERSIONS);
+        }
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
         let actor = node.begin_life(instant);
         let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains(&seat);
-        let store_limits = match &self.profile {
-            profile if profile.has_costs => COSTS_STORE_LIMITS,
-            profile if profile.is_cold => COLD_STORE_LIMITS,
-            _ => STORE_LIMITS,
-        };
         let recover = |shard: u16| {
             let place = usize::from(shard);
-            let (unix_seconds, store, wal) = (0, store_limits, WAL_LIMITS);
-            let options = RecoverOptions { shard, salt, unix_seconds, vnode_bits, lacks_nothing, store, wal };
+            let options = RecoverOptions { shard, salt, unix_seconds: 0, vnode_bits, lacks_nothing, store, wal };
             let disk = node.disks[place].clone();
             let mut sorted = catalogue::open(node.sorted[place].clone(), &node.catalogues[place]);
             Box::pin(async move { recover(&disk, &mut sorted, options).await }) as Recovery
@@ -207,6 +211,27 @@ impl World {
         for of in self.lives(seat) {
             self.recovery_goes_on(of);
         }
+    }
+
+    fn store_limits(&self) -> StoreLimits {
+        let limits = match &self.profile {
+            profile if profile.has_costs => COSTS_STORE_LIMITS,
+            profile if profile.is_cold => COLD_STORE_LIMITS,
+            _ => STORE_LIMITS,
+        };
+        let small = self.profile.small_limits;
+        small.map_or(limits, |small| StoreLimits { pending_bytes_max: small.pending_bytes_max, ..limits })
+    }
+
+    fn wal_limits(&self) -> WalLimits {
+        let small = self.profile.small_limits;
+        small.map_or(WAL_LIMITS, |small| WalLimits { segment_bytes: small.segment_bytes, ..WAL_LIMITS })
+    }
+
+    fn repair_limits(&self) -> RepairLimits {
+        let limits = RepairLimits { sweep_interval: self.profile.sweep_interval, ..RepairLimits::default() };
+        let small = self.profile.small_limits;
+        small.map_or(limits, |small| RepairLimits { hint_bytes_max: small.hint_bytes_max, ..limits })
     }
 
     /// Advances a shard's recovery as far as its disk allows.
@@ -226,6 +251,7 @@ impl World {
         self.trace.note(now, "recovered", &[of.seat.0 as u64, recovered.store.last_lsn().0], || {
             format!("{}/{}: {:?}", of.seat, of.shard.0, recovered.report)
         });
+        let (repair, wal) = (self.repair_limits(), self.wal_limits());
         let named = self.nodes.iter().map(|node| node.address.as_str().into()).collect();
         let node = &mut self.nodes[of.seat.0];
         let parts = ShardParts {
@@ -248,11 +274,11 @@ impl World {
             durable_state: Some(durable_state).filter(|_| index == 0),
             recovered,
             directory: PathBuf::new(),
-            repair: RepairLimits { sweep_interval: self.profile.sweep_interval, ..Default::default() },
+            repair,
             now: node.now(now).instant,
         };
         let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
-        let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], WAL_LIMITS);
+        let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], wal);
         // Half of the shards count as busy and delay their replication messages. A restart swaps the halves.
         let is_busy = !self.profile.has_costs && (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
         shard.outbox.delay.note_load(if is_busy { 100 } else { 0 });

@@ -1,0 +1,107 @@
+//! Probes in rare branches, and small limits that make such branches less rare. The simulator uses both, and reports
+//! the probes that no seed reaches. Without the feature `planted` they do nothing.
+
+macro_rules! probes {
+    ($($(#[$comment:meta])* $name:ident,)*) => {
+        /// A rare branch of repair, feeds or compaction.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Probe {
+            $($(#[$comment])* $name,)*
+        }
+
+        impl Probe {
+            pub const ALL: &[Probe] = &[$(Probe::$name,)*];
+        }
+    };
+}
+
+probes! {
+    PullOutOfTime,
+    CursorRefused,
+    /// A pull has a cursor, but the link to its source has a version without cursors.
+    CursorAtOldPeer,
+    ObjectsAnswerFull,
+    ChangeScanFull,
+    ChangeScanOutOfTime,
+    TooManyPeerScans,
+    PeerScanOutlivesEpoch,
+    PeerScanMeetsDamage,
+    /// A replica removes an old object that its loss has resurrected.
+    ResurrectedObjectRemoved,
+    /// A fill gets decoded objects instead of stored records.
+    FillByObjects,
+    FillPageContinued,
+    RingChangesDuringBulkWrite,
+    HealedFromWoundedSource,
+    DamagedObjectRemoved,
+    HintsFull,
+    FeedCursorExpired,
+    TooManyFeedScans,
+    FeedScanRestarted,
+    FeedPageFull,
+    MergeKeepsRemoval,
+    MergeMeetsDamage,
+    /// The runs that a merge has read were replaced before it could publish its piece.
+    MergeOvertaken,
+    MergeWaitsForMissingRun,
+    MergeLacksSpace,
+}
+
+#[cfg(feature = "planted")]
+mod switch {
+    use super::Probe;
+    use core::cell::Cell;
+
+    const _: () = assert!(Probe::ALL.len() <= u64::BITS as usize);
+
+    std::thread_local! {
+        static REACHED: Cell<u64> = const { Cell::new(0) };
+        static COUNT_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
+    }
+
+    /// Forgets the probes that the current thread has reached, and caps its [`small`] limits at `count_max`.
+    pub fn reset(count_max: usize) {
+        REACHED.set(0);
+        COUNT_MAX.set(count_max);
+    }
+
+    /// Records that the current thread has reached `probe`.
+    pub fn reach(probe: Probe) {
+        REACHED.set(REACHED.get() | 1 << probe as u8);
+    }
+
+    /// Whether the current thread has reached `probe` since [`reset`].
+    pub fn is_reached(probe: Probe) -> bool {
+        REACHED.get() & 1 << probe as u8 != 0
+    }
+
+    /// Returns `limit`, or the cap of the current thread if that is smaller. The code must be correct from 1 on.
+    pub fn small(limit: usize) -> usize {
+        limit.min(COUNT_MAX.get())
+    }
+}
+
+#[cfg(not(feature = "planted"))]
+mod switch {
+    use super::Probe;
+
+    /// Does nothing in this build.
+    pub fn reset(_count_max: usize) {}
+
+    /// Does nothing in this build.
+    #[inline(always)]
+    pub fn reach(_probe: Probe) {}
+
+    /// Always false in this build.
+    pub fn is_reached(_probe: Probe) -> bool {
+        false
+    }
+
+    /// Returns `limit` in this build.
+    #[inline(always)]
+    pub fn small(limit: usize) -> usize {
+        limit
+    }
+}
+
+pub use switch::*;
