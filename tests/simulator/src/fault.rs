@@ -27,6 +27,10 @@ pub enum Fault {
     Crash { nodes: Vec<Seat> },
     /// Cuts the power of a node and replaces its data directory with an empty one.
     LoseDisk { node: Seat },
+    /// Cuts the power of a serving node and removes one of its files.
+    LoseFile { node: Seat, file: StoredFile },
+    /// Cuts the power of a serving node and replaces one of its files with one of the same kind from another node.
+    SwapFile { node: Seat, file: StoredFile },
     /// A majority of the keepers lose their directories at once. An operator declares them lost, and the members vote
     /// in their place.
     LoseKeepers,
@@ -78,6 +82,14 @@ pub enum Fault {
     Abort,
     /// All client connections of the node break.
     Disconnect { node: Seat },
+}
+
+/// One of a node's files with data. They are counted shard by shard, newest first, and the count wraps around.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StoredFile {
+    Run(usize),
+    /// A log segment. Only those with a mark count, because recovery cannot know of the others.
+    Segment(usize),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -132,6 +144,8 @@ pub enum FaultKind {
     CrashAll,
     /// A node lost its directory.
     LostDisk,
+    /// A run or a log segment vanished, or was replaced by another one.
+    LostFile,
     /// A stored object was corrupted.
     Rot,
     /// A crash lost unsynced bytes.
@@ -185,6 +199,15 @@ impl fmt::Display for Seat {
     }
 }
 
+impl fmt::Display for StoredFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StoredFile::Run(number) => write!(f, "run {number}"),
+            StoredFile::Segment(number) => write!(f, "segment {number}"),
+        }
+    }
+}
+
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -193,6 +216,8 @@ impl fmt::Display for Fault {
             Fault::Mend => write!(f, "mend"),
             Fault::Crash { nodes } => write!(f, "crash {}", names(nodes)),
             Fault::LoseDisk { node } => write!(f, "lose-disk {node}"),
+            Fault::LoseFile { node, file } => write!(f, "lose-file {node} {file}"),
+            Fault::SwapFile { node, file } => write!(f, "swap-file {node} {file}"),
             Fault::LoseKeepers => write!(f, "lose-keepers"),
             Fault::Copy { node } => write!(f, "copy {node}"),
             Fault::PutBack { node } => write!(f, "put-back {node}"),
@@ -233,6 +258,8 @@ impl Fault {
             ("mend", []) => Ok(Fault::Mend),
             ("crash", nodes) => Ok(Fault::Crash { nodes: seats(nodes)? }),
             ("lose-disk", [node]) => Ok(Fault::LoseDisk { node: seat(node)? }),
+            ("lose-file", [node, file @ ..]) => Ok(Fault::LoseFile { node: seat(node)?, file: stored_file(file)? }),
+            ("swap-file", [node, file @ ..]) => Ok(Fault::SwapFile { node: seat(node)?, file: stored_file(file)? }),
             ("lose-keepers", []) => Ok(Fault::LoseKeepers),
             ("copy", [node]) => Ok(Fault::Copy { node: seat(node)? }),
             ("put-back", [node]) => Ok(Fault::PutBack { node: seat(node)? }),
@@ -278,6 +305,14 @@ pub fn seat(word: &str) -> Result<Seat, String> {
     place.map(|place| Seat(place - 1)).ok_or_else(|| format!("not a node: {word} (nodes are n1, n2, …)"))
 }
 
+fn stored_file(words: &[&str]) -> Result<StoredFile, String> {
+    match words {
+        ["run", word] => number(word).map(StoredFile::Run),
+        ["segment", word] => number(word).map(StoredFile::Segment),
+        _ => Err(format!("not a file: {} (write run 0 or segment 0)", words.join(" "))),
+    }
+}
+
 /// Reads `250ms` or `2s`.
 pub fn time(word: &str) -> Result<Duration, String> {
     match (word.strip_suffix("ms"), word.strip_suffix('s')) {
@@ -314,6 +349,8 @@ mod tests {
             "mend",
             "crash n1 n2",
             "lose-disk n3",
+            "lose-file n3 run 2",
+            "swap-file n3 segment 0",
             "lose-keepers",
             "copy n3",
             "put-back n3",

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use rondo_protocol::now::Instant;
 
-use crate::fault::{Fault, FaultKind, Mood, Seat};
+use crate::fault::{Fault, FaultKind, Mood, Seat, StoredFile};
 use crate::profile::{Profile, StepWeights};
 use crate::random::{Permille, Random};
 
@@ -27,6 +27,12 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     while at < end {
         draw_step(profile, random, at, &mut script);
         at = at + random.time(MILLI * 10, profile.step_gap);
+    }
+    // These come last, so that they change none of the draws above.
+    let mut at = Instant(0);
+    while profile.loses_files && at < end {
+        at = at + random.time(MILLI * 100, MILLI * 1500);
+        draw_file_loss(profile, random, at, &mut script);
     }
     script.sort_by_key(|step| step.at);
     script.retain(|step| step.at < end);
@@ -136,6 +142,16 @@ fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut V
         // The other kinds are side effects of these faults, or are injected by the network without a script.
         Some(_) | None => {}
     }
+}
+
+fn draw_file_loss(profile: &Profile, random: &mut Random, at: Instant, script: &mut Vec<Step>) {
+    let (node, number) = (Seat(random.index(profile.shards.len())), random.index(12));
+    let file = *random.pick(&[StoredFile::Run(number), StoredFile::Segment(number)]);
+    let fault = random.pick(&[Fault::LoseFile { node, file }, Fault::SwapFile { node, file }]).clone();
+    script.push(Step { at, fault });
+    // The bound of the clock may be lost with the log, as with a whole directory.
+    let started = at + random.time(MILLI * 1100, MILLI * 2000);
+    script.push(Step { at: started, fault: Fault::Start { nodes: vec![node] } });
 }
 
 fn draw_kind(weights: &StepWeights, random: &mut Random) -> Option<FaultKind> {

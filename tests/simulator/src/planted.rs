@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 99] = [
+    pub const ALL: [Bug; 100] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -139,6 +139,7 @@ impl Bug {
         Bug::Storage(StorageBug::PassedRecordUnchecked),
         Bug::Storage(StorageBug::CutLeavesGap),
         Bug::Storage(StorageBug::PurgeUncoversOlder),
+        Bug::Storage(StorageBug::InventoryIgnored),
         Bug::Storage(StorageBug::BackupSkipsFills),
         Bug::Storage(StorageBug::TornManifestAccepted),
         Bug::Storage(StorageBug::OutdatedFilterKept),
@@ -418,6 +419,7 @@ impl Bug {
                 story!("disks_that_are_lost_one_after_another_lose_no_write")
             }
             Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => story!("status_promises_the_quorum_of_two_nodes"),
+            Bug::Storage(StorageBug::InventoryIgnored) => story!("a_run_that_a_fill_wrote_is_missed_when_it_vanishes"),
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
             Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),

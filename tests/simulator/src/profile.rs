@@ -27,6 +27,8 @@ pub struct Profile {
     pub loses_nothing: bool,
     /// Whether stored data is destroyed only when the cluster must survive it. The checkers then excuse nothing.
     pub survives_losses: bool,
+    /// Whether single runs and log segments vanish or are replaced.
+    pub loses_files: bool,
     pub network: NetworkMix,
     pub disk: DiskMix,
     /// Each node's wall clock is off by up to this much from the start.
@@ -189,6 +191,7 @@ impl Profile {
             registers: RegisterMix::draw(random),
             loses_nothing: false,
             survives_losses: false,
+            loses_files: false,
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             checks_status: false,
@@ -225,6 +228,8 @@ impl Profile {
             pending_bytes_max: *random.pick(&[8 << 10, 64 << 10]),
             segment_bytes: *random.pick(&[32 << 10, 64 << 10]),
         });
+        // A lost run may uncover deleted values. Repair removes them only with the help of an intact replica.
+        self.loses_files = random.happens(Permille(300)) && self.survives_losses && !self.loses_nothing;
     }
 
     /// Makes epoch changes frequent, by altering a keyspace without moving keys, while many registers are changed.
@@ -261,6 +266,7 @@ impl Profile {
             vnode_bits: 4,
             loses_nothing: false,
             survives_losses: false,
+            loses_files: false,
             network: NetworkMix { latency: (MILLI / 10, MILLI), held_max: MILLI * 3000, ..NetworkMix::default() },
             disk: DiskMix { latency: (MILLI / 10, MILLI), kept: Permille(0), garbled: Permille(0), piece_bytes: 4096 },
             clock_skew: Duration::ZERO,
@@ -321,6 +327,7 @@ impl Profile {
             (FaultKind::LostBytes, crashes),
             (FaultKind::TornWrite, crashes && disk.kept.0 + disk.garbled.0 > 0),
             (FaultKind::FailedSync, steps.has(&[FaultKind::FailedWrite])),
+            (FaultKind::LostFile, self.loses_files),
             (FaultKind::OldPeer, self.has_old_peers),
             (FaultKind::SmallLimits, self.small_limits.is_some()),
         ];

@@ -191,7 +191,7 @@ pub(crate) fn evidence<'a>(world: &'a World, copies: &'a [Copy], is_swept: bool,
         FaultKind::LostDisk,
         FaultKind::Recovered,
     ];
-    let clocks_agree = profile.clock_skew.is_zero() && !steps.has(&disturbs_clocks);
+    let clocks_agree = profile.clock_skew.is_zero() && !steps.has(&disturbs_clocks) && !profile.loses_files;
     Evidence {
         history: &world.history,
         dots: &world.dots,

@@ -86,6 +86,12 @@ impl SharedStore {
         damage
     }
 
+    /// Opens the store again, after its files were changed from outside.
+    pub fn reopen(&self) {
+        let mut state = self.state();
+        *state = State::open(state.directory.clone(), state.lives);
+    }
+
     /// Another one with the same in it.
     pub fn copy(&self) -> SharedStore {
         let state = self.state();

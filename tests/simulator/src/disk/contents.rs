@@ -170,6 +170,27 @@ impl Contents {
         self.files[file.0].seen.len() as u64
     }
 
+    /// All bytes of the file at `path`, if there is one.
+    pub fn bytes_of(&self, path: &str) -> Option<Vec<u8>> {
+        Some(self.files[self.names.get(path)?.0].seen.clone())
+    }
+
+    /// Replaces the file at `path` with `bytes`, or removes it. All writes are durable afterwards, as they are on a
+    /// machine that has been idle for a while.
+    pub fn replace(&mut self, path: &str, bytes: Option<Vec<u8>>) {
+        self.names.remove(path);
+        if let Some(seen) = bytes {
+            self.names.insert(path.to_owned(), FileId(self.files.len()));
+            self.files.push(FileBytes { seen, ..FileBytes::default() });
+        }
+        for file in &mut self.files {
+            file.durable.clone_from(&file.seen);
+            file.wet.clear();
+        }
+        self.durable_names.clone_from(&self.names);
+        self.journals.clear();
+    }
+
     pub fn crash(&mut self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
         let mut damage = CrashDamage::default();
         for file in &mut self.files {

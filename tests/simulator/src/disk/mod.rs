@@ -107,6 +107,11 @@ impl SimDisk {
         copy
     }
 
+    /// Calls `work` with the files, without latency or faults.
+    pub fn with_contents<T>(&self, work: impl FnOnce(&mut Contents) -> T) -> T {
+        work(&mut self.state.borrow_mut().contents)
+    }
+
     /// Returns the operations started since the last call, with their durations. Pass each to [`SimDisk::complete`]
     /// after its duration.
     pub fn take_begun(&self) -> Vec<(u64, Duration)> {

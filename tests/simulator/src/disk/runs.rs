@@ -61,6 +61,11 @@ impl RunDirectory {
         RunDirectory(Arc::new(Mutex::new(State { contents: self.state().contents.clone(), ..State::default() })))
     }
 
+    /// Calls `work` with the files, without faults. After a change the store must be opened again.
+    pub fn with_contents<T>(&self, work: impl FnOnce(&mut Contents) -> T) -> T {
+        work(&mut self.state().contents)
+    }
+
     /// Turns intermittent failures on (`Some`) or off.
     pub fn set_failing(&self, failing: Option<Random>) {
         self.state().failing = failing;

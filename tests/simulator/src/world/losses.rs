@@ -10,7 +10,8 @@ use super::World;
 use crate::checkers::losses::KeyLoss;
 use crate::cluster::Cluster;
 use crate::disk::SimDisk;
-use crate::fault::{FaultKind, Seat};
+use crate::disk::contents::Contents;
+use crate::fault::{FaultKind, Seat, StoredFile};
 use crate::history::Key;
 use crate::node::{Node, NodeState};
 use crate::registers;
@@ -34,6 +35,34 @@ impl World {
         let disks = (0..node.shards.get()).map(|_| SimDisk::new(mix, self.random.fork())).collect();
         node.lose_disk(disks);
         self.dots.forget_clocks(node.id);
+    }
+
+    /// Cuts the power of a serving machine, and removes one of its files or swaps it for another node's.
+    pub(super) fn lose_file(&mut self, seat: Seat, file: StoredFile, is_swapped: bool) {
+        let (StoredFile::Run(number) | StoredFile::Segment(number)) = file;
+        let node = &self.nodes[seat.0];
+        let before = files_of(node, file);
+        // While the log is idle, it has no obsolete segments, whose marks do not count.
+        let is_idle = node.serving().is_some() && node.shards().iter().all(|shard| shard.driver.is_log_idle());
+        if !is_idle || before.is_empty() || !self.admit_loss(seat, &self.history.keys()) {
+            return;
+        }
+        self.lose_registers(seat);
+        self.crash(&[seat]);
+        self.dots.forget_clocks(self.cluster.id(seat));
+        let node = &self.nodes[seat.0];
+        let mut files = files_of(node, file);
+        files.retain(|left| before.contains(left));
+        let Some((shard, path)) = files.get(number % files.len().max(1)) else { return };
+        let mut others = self.nodes.iter().filter(|other| is_swapped && other.seat != seat);
+        let bytes = others.find_map(|other| {
+            let (shard, path) = files_of(other, file).into_iter().next()?;
+            with_contents(other, shard, file, |contents| contents.bytes_of(&path))
+        });
+        with_contents(node, *shard, file, |contents| contents.replace(path, bytes));
+        node.sorted[*shard].reopen();
+        self.coverage.met(FaultKind::LostFile);
+        self.trace.note(self.schedule.now(), "lost", &[], || format!("{seat}/{shard}: {path}"));
     }
 
     /// Corrupts the workload's keys and registers in a machine's sorted stores.
@@ -125,4 +154,31 @@ fn is_intact(cluster: &Cluster, node: &Node, key: &ObjectKey) -> bool {
     let index = usize::from(cluster.owning_shard(node.seat, key).0);
     node.shards().get(index).is_some_and(|shard| !shard.is_wounded_at(key))
         && node.sorted[index].is_readable(key.token().0, key.routed())
+}
+
+/// The shard and path of each of a node's files of this kind.
+fn files_of(node: &Node, kind: StoredFile) -> Vec<(usize, String)> {
+    let paths = |contents: &mut Contents| -> Vec<String> {
+        let names = contents.list("").unwrap_or_default().into_iter();
+        let mut paths: Vec<String> = match kind {
+            StoredFile::Run(_) => names.filter(|name| name.starts_with("run-")).collect(),
+            // The mark of `wal/ID.log` is `has-SALT-ID`.
+            StoredFile::Segment(_) => names
+                .filter_map(|name| Some(format!("wal/{}.log", name.strip_prefix("has-")?.split_once('-')?.1)))
+                .collect(),
+        };
+        paths.retain(|path| contents.open(path).is_ok());
+        paths.sort_unstable();
+        paths
+    };
+    let of_shard = |shard| with_contents(node, shard, kind, paths).into_iter().rev().map(move |path| (shard, path));
+    (0..node.disks.len()).flat_map(of_shard).collect()
+}
+
+/// Calls `work` with the directory that holds a shard's files of this kind.
+fn with_contents<T>(node: &Node, shard: usize, kind: StoredFile, work: impl FnOnce(&mut Contents) -> T) -> T {
+    match kind {
+        StoredFile::Run(_) => node.sorted[shard].directory().with_contents(work),
+        StoredFile::Segment(_) => node.disks[shard].with_contents(work),
+    }
 }

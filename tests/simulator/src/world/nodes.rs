@@ -97,6 +97,8 @@ impl World {
             // Skip the fault if the remaining keepers would not be a majority.
             Fault::LoseDisk { node } if !self.has_keepers_without(Some(*node)) => {}
             Fault::LoseDisk { node } => self.lose_disk(*node),
+            Fault::LoseFile { node, file } => self.lose_file(*node, *file, false),
+            Fault::SwapFile { node, file } => self.lose_file(*node, *file, true),
             Fault::LoseKeepers => self.lose_keepers(),
             Fault::Copy { node } => self.nodes[node.0].copy_directory(),
             Fault::PutBack { node } => self.nodes[node.0].put_copy_back(),
