@@ -143,6 +143,8 @@ pub enum Planted {
     MissingQuorumUnreported,
     /// Planted bug: a node refuses writes as busy for as long as any member is unreachable.
     BusyWhileMemberIsDown,
+    /// Planted bug: a node does not report a loss that no other replica can repair.
+    SoleLossUnreported,
     /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
     /// Planted bug: a shard lets a watch resume from a position that predates a restart, a data loss or a topology

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use rondo_storage::backup::{BackupError, HeadPart, Listing, Repository, millis_of, node_of};
+use rondo_storage::planted::{StorageBug, is_planted};
 
 use super::CommonBackup;
 
@@ -88,6 +89,7 @@ fn unread_after(listing: &Listing, chosen: &CommonBackup, later: &[CommonBackup]
     for part in listing.heads.iter().filter_map(|head| head.part.as_ref()) {
         match listing.find(&part.id).map(|listed| &listed.manifest) {
             _ if part.common == chosen.name || part.order < chosen.order => {}
+            None if is_planted(StorageBug::LatestTrustsListing) => {}
             None => return Some(format!("the later backup {} is missing", part.id)),
             Some(Err(error)) => return Some(format!("the later backup {} is unreadable: {error}", part.id)),
             Some(Ok(_)) => {}

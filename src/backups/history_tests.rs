@@ -1,27 +1,36 @@
 //! Plays seeded histories of scheduled backups, pruning and `latest`, with clocks that jump, members that are down, and
 //! object storage that gives wrong answers.
+//!
+//! The backups have manifests and no data. The test keeps the keys that each one would hold, and checks that every
+//! cluster backup that counts as good restores all keys that were acknowledged before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
+use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::ring::{Ring, RingNode, VNode, VNodeBits};
 use rondo_protocol::topology::BackupSchedule;
 use rondo_storage::Keyring;
 use rondo_storage::backup::{
     BackupError, BackupManifest, Bucket, Chain, ListedFile, Medium, MultipartUpload, Repository, ShardPart, backup_id,
     common_name,
 };
+use rondo_storage::planted::{StorageBug, plant};
 
 use super::retention::{Retention, prune};
 use super::schedule::is_turn_of;
-use super::{BackupRecord, find_backup};
+use super::{BackupRecord, CommonBackup, find_backup};
 use crate::jobs::coverage::tests::backup;
 
 const HOUR: u64 = 3_600_000;
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 const KEEP_HOURS: u64 = 6;
+/// The ring of [`backup`] has 2^4 virtual nodes.
+const VNODE_BITS: u8 = 4;
 
 /// The ways in which one answer about an object or prefix is wrong.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -100,17 +109,57 @@ impl Bucket for LyingBucket {
     }
 }
 
+/// The keys of the members and of their backups. A key is the number of its write.
+#[derive(Default)]
+struct Keys {
+    written: usize,
+    of_members: BTreeMap<NodeId, BTreeSet<usize>>,
+    /// By the ID of a backup: the keys that its member had. An increment holds those that its parent lacks.
+    at_backups: BTreeMap<String, BTreeSet<usize>>,
+    /// By the name of a cluster backup: the number of keys that were acknowledged before it.
+    acknowledged: BTreeMap<String, usize>,
+}
+
+impl Keys {
+    /// The keys in the chains of the usable parts of a cluster backup.
+    fn restored(&self, repository: &Repository, common: &CommonBackup) -> BTreeSet<usize> {
+        let mut keys = BTreeSet::new();
+        for chain in common.ids.iter().filter_map(|id| Chain::resolve(repository, id).ok()) {
+            for link in chain.links() {
+                let known = link.parent.as_ref().map(|parent| &self.at_backups[parent]);
+                let is_new = |key: &&usize| known.is_none_or(|known| !known.contains(*key));
+                keys.extend(self.at_backups[&link.id].iter().filter(is_new));
+            }
+        }
+        keys
+    }
+}
+
 struct World {
     seed: u64,
     draws: u64,
     bucket: Arc<LyingBucket>,
     repository: Repository,
+    keys: Keys,
 }
 
 impl World {
     fn below(&mut self, bound: usize) -> usize {
         self.draws += 1;
         (xxhash_rust::xxh3::xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed) % bound as u64) as usize
+    }
+
+    /// Writes a new key to each virtual node. It reaches a write quorum of the replicas, and no others.
+    fn write_keys(&mut self, copies: u8) {
+        let nodes = MEMBERS.map(|name| RingNode::new(name, name)).into();
+        let ring = Ring::lay_out(VNodeBits::new(VNODE_BITS).expect("a number of bits"), nodes).expect("a ring");
+        for vnode in (0..1 << VNODE_BITS).map(VNode) {
+            let (replicas, first) = (&ring.preference_list(vnode)[..copies.into()], self.below(copies.into()));
+            for replica in replicas.iter().cycle().skip(first).take(replicas.len() / 2 + 1) {
+                self.keys.of_members.entry(*replica).or_default().insert(self.keys.written);
+            }
+            self.keys.written += 1;
+        }
     }
 
     /// Runs `work` with one wrong answer about a random object or prefix.
@@ -122,6 +171,16 @@ impl World {
         *self.bucket.lie.lock().expect("no panic") = Some((lie, name));
         let outcome = work(&self.repository);
         *self.bucket.lie.lock().expect("no panic") = None;
+        outcome
+    }
+
+    /// Runs `work` while every answer omits the backup `id`.
+    fn without<T>(&self, id: &str, work: impl FnOnce(&Repository) -> T) -> T {
+        let objects = || self.bucket.objects.lock().expect("no panic");
+        let (all, prefix) = (objects().clone(), format!("{id}/"));
+        objects().retain(|name, _| !name.starts_with(&prefix));
+        let outcome = work(&self.repository);
+        *objects() = all;
         outcome
     }
 }
@@ -140,10 +199,11 @@ fn back_up(repository: &Repository, node: &str, copies: u8, now: u64, is_full: b
     repository.write_head(head, &manifest).map(|()| id)
 }
 
-fn play(seed: u64) {
+/// Plays one history. Returns true if a backup has expired.
+fn play(seed: u64) -> bool {
     let bucket = Arc::new(LyingBucket::default());
     let repository = Repository::create(Medium::Bucket(bucket.clone()), &Keyring::PLAIN, 7).expect("it is empty");
-    let mut world = World { seed, draws: 0, bucket, repository };
+    let mut world = World { seed, draws: 0, bucket, repository, keys: Keys::default() };
     let clocks = [500_000, 500_000, 500_720, 499_280, 590_000, 1].map(|hours| hours * HOUR);
     let (copies, mut clock) = ([1, 3][world.below(2)], clocks[world.below(clocks.len())]);
     let (to, keep_seconds, since_millis) = (String::new(), KEEP_HOURS * 3600, clock);
@@ -162,8 +222,12 @@ fn play(seed: u64) {
         }
         let (now, at) = (clock + hour * HOUR, format!("seed {seed}, hour {hour}"));
         assert!(is_turn_of("a", &[], &schedule, &record, now), "{at}: the backup is not due");
+        world.write_keys(copies);
+        world.keys.acknowledged.insert(common_name(now), world.keys.written);
         let mut parts = Vec::new();
         for node in MEMBERS {
+            let held = world.keys.of_members.get(&NodeId::of_name(node)).cloned().unwrap_or_default();
+            world.keys.at_backups.insert(backup_id(now, node), held);
             let (is_up, is_full) = (world.below(10) != 0, world.below(3) == 0);
             parts.extend(
                 is_up.then(|| world.with_lie(|place| back_up(place, node, copies, now, is_full)).ok()).flatten(),
@@ -179,20 +243,45 @@ fn play(seed: u64) {
         }
         let listing = world.repository.list().expect("no answer is wrong");
         assert!(listing.backups.iter().all(|listed| listed.usable().is_some()), "{at}: a chain is broken: {listing:?}");
+        for good in CommonBackup::among(&listing.backups).iter().filter(|common| common.holds_all_keys()) {
+            let restored = world.keys.restored(&world.repository, good).len();
+            assert_eq!(restored, world.keys.acknowledged[&good.name], "{at}: {} is good and lacks keys", good.name);
+        }
         // An interval counts as at most two hours, whatever the clock does.
         for id in made.iter().rev().take(KEEP_HOURS as usize / 2).flatten() {
             assert!(listing.find(id).is_some(), "{at}: {id} has not expired");
         }
         let latest = |place: &Repository| find_backup(place, "latest").ok().flatten().map(|chosen| chosen.common.name);
         assert_eq!(latest(&world.repository), last_good, "{at}");
-        let chosen = world.with_lie(latest);
-        assert!(chosen.is_none() || chosen == last_good, "{at}: {chosen:?} instead of {last_good:?}");
+        let newest = made.last().and_then(|parts| parts.last()).filter(|_| hour % 5 == 4);
+        let without_newest = newest.and_then(|id| world.without(id, latest));
+        for chosen in [world.with_lie(latest), without_newest] {
+            assert!(chosen.is_none() || chosen == last_good, "{at}: {chosen:?} instead of {last_good:?}");
+        }
     }
     let left = world.repository.list().expect("no answer is wrong").backups.len();
-    assert!(left < made.iter().flatten().count(), "seed {seed}: nothing has expired");
+    left < made.iter().flatten().count()
 }
 
 #[test]
 fn latest_is_the_last_good_backup_whatever_clocks_and_answers_are_wrong() {
-    (0..if std::env::var_os("RONDO_LONG").is_some() { 300 } else { 12 }).for_each(play);
+    let seeds = if std::env::var_os("RONDO_LONG").is_some() { 300 } else { 12 };
+    // A clock that is set back every few hours keeps all backups, because such an interval counts as zero.
+    let unpruned: Vec<u64> = (0..seeds).filter(|seed| !play(*seed)).collect();
+    assert!(unpruned.len() as u64 <= seeds / 10, "nothing has expired in the seeds {unpruned:?}");
+}
+
+#[test]
+fn planted_bugs_of_coverage_retention_and_latest_are_caught() {
+    for (bug, words) in [
+        (StorageBug::AbsentQuorumIgnored, "is good and lacks keys"),
+        (StorageBug::ClockJumpExpiresBackups, "has not expired"),
+        (StorageBug::LatestTrustsListing, "instead of"),
+    ] {
+        plant(Some(bug));
+        let failure = (0..12).find_map(|seed| catch_unwind(|| play(seed)).err());
+        plant(None);
+        let message = failure.as_ref().and_then(|panic| panic.downcast_ref::<String>());
+        assert!(message.is_some_and(|message| message.contains(words)), "{bug:?}: {message:?}");
+    }
 }

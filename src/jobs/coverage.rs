@@ -13,6 +13,7 @@ use rondo_protocol::ring::{Ring, RingNode, VNode, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
 use rondo_storage::backup::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember};
+use rondo_storage::planted::{StorageBug, is_planted};
 use serde::{Deserialize, Serialize};
 
 /// Describes which keys may be missing from a set of backups, according to their manifests.
@@ -188,7 +189,8 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
                 let lacking = lacking.into_values().max_by_key(Vec::len).unwrap_or_default();
                 // An acknowledged write is on at least W replicas. It can be missing only if W or more replicas have no
                 // backup of it.
-                let is_missing = usize::from(keyspace.write) <= missing.len() + lacking.len();
+                let write = usize::from(keyspace.write) + usize::from(is_planted(StorageBug::AbsentQuorumIgnored));
+                let is_missing = write <= missing.len() + lacking.len();
                 absent.extend(lacking.into_iter().filter(|_| is_missing));
                 is_missing
             };

@@ -1,6 +1,7 @@
 //! Collects a shard's health problems from the protocol core, the disk and the storage engine.
 
 use rondo_protocol::now::Now;
+use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::{ReplicaGroup, Token, VNode, shard_of};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_storage::{DiskCondition, Wound};
@@ -18,7 +19,8 @@ impl Shard {
         };
         let store = self.store_trouble().map(|_| Trouble::StoreDown);
         let backlog = self.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
-        let lost = self.has_lost_only_copy().then_some(Trouble::DataLost);
+        let lost = self.has_lost_only_copy() && !is_planted(Planted::SoleLossUnreported);
+        let lost = lost.then_some(Trouble::DataLost);
         // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
         // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;

@@ -65,6 +65,14 @@ pub enum StorageBug {
     PurgeUncoversOlder,
     /// Planted bug: a backup omits the objects that were imported in bulk.
     BackupSkipsFills,
+    /// Planted bug: an incremental backup skips a record because its parent has the same key and record number.
+    IncrementTrustsRecordNumbers,
+    /// Planted bug: `latest` passes over a later backup that a listing omits.
+    LatestTrustsListing,
+    /// Planted bug: a cluster backup counts as holding every key without the parts of a whole write quorum.
+    AbsentQuorumIgnored,
+    /// Planted bug: the retention of a schedule counts a jump of the clock as age.
+    ClockJumpExpiresBackups,
 }
 
 #[cfg(feature = "planted")]

@@ -537,15 +537,30 @@ fn filled_keys_are_in_the_next_backup_whether_it_is_full_or_an_increment() {
     assert_eq!(node.back_up(&[]).records(), 0);
 }
 
+/// Rolls the node back to empty stores, writes `value` to the first `keys` keys, and makes a backup.
+fn import(node: &mut Node, keys: u64, value: &str) -> Result<BackupManifest, BackupError> {
+    (0..SHARDS).for_each(|shard| drop(fs::remove_dir_all(node.shard(shard))));
+    (node.lsn, node.contents) = (0, Contents::new());
+    node.write((0..keys).map(|n| (n, value.into())));
+    node.try_backup(&[])
+}
+
+#[test]
+#[cfg(feature = "planted")]
+fn an_increment_that_trusts_record_numbers_is_caught() {
+    use rondo_storage::planted::{StorageBug, plant};
+    let mut node = Node::new();
+    import(&mut node, 20, "wrong").expect("copied");
+    let wrong = node.contents.clone();
+    plant(Some(StorageBug::IncrementTrustsRecordNumbers));
+    let increment = import(&mut node, 20, "corrected").expect("copied");
+    plant(None);
+    assert_eq!(node.read(&increment.id), (wrong, Losses::default()));
+}
+
 #[test]
 fn an_increment_after_a_rollback_has_the_new_values_of_reused_record_numbers() {
     let mut node = Node::new();
-    let import = |node: &mut Node, keys: u64, value: &str| {
-        (0..SHARDS).for_each(|shard| drop(fs::remove_dir_all(node.shard(shard))));
-        (node.lsn, node.contents) = (0, Contents::new());
-        node.write((0..keys).map(|n| (n, value.into())));
-        node.try_backup(&[])
-    };
     import(&mut node, 20, "wrong").expect("copied");
     let increment = import(&mut node, 20, "corrected").expect("copied");
     assert_eq!(node.read(&increment.id), (node.contents.clone(), Losses::default()));

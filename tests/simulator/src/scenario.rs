@@ -13,6 +13,7 @@
 //! A step is a fault from [`crate::fault`] or a request of a named client. A write that ends in `seen` carries the
 //! context of its client's last reply for the key; `sloppy` allows fallback nodes. Register requests look like
 //! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`. [`WatchStep`] has the steps of watchers.
+//! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
 //!
 //! The expectation after the arrow is checked at the end: `done`, `refused`, `unknown`, `nothing` (not found), or the
 //! names of the values found. Then all faults are healed and all checkers run, as after any run.
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::request::{Action, Condition, Level};
 
-use crate::checkers::Violation;
+use crate::checkers::{Violation, status};
 use crate::client::Wish;
 use crate::fault::{self, Fault, Seat};
 use crate::history::{History, Key, Kind, OpId, Outcome};
@@ -49,6 +50,7 @@ enum Step {
     Ask(Ask),
     Register(RegisterAsk),
     Watch(WatchStep),
+    CheckStatus,
 }
 
 /// A scenario step that reads a register or adds to it.
@@ -112,6 +114,7 @@ impl Scenario {
             match step {
                 Step::Fault(fault) => world.plan_fault(*at, fault.clone()),
                 Step::Watch(step) => world.perform_watch_step(step),
+                Step::CheckStatus => status::check_now(world)?,
                 Step::Ask(ask) => ask.send(world),
                 Step::Register(ask) => {
                     let change = ask.more.map(|more| (Condition::Always, Action::Add(more)));
@@ -177,6 +180,7 @@ impl Scenario {
             }
             Some(client) => Step::Ask(Ask::parse(line, client, &words[1..])?),
             None if matches!(words.first(), Some(&("watchers" | "feeds"))) => Step::Watch(WatchStep::parse(words)?),
+            None if words == ["status"] => Step::CheckStatus,
             None => Step::Fault(Fault::parse(words)?),
         };
         self.steps.push((at, step));

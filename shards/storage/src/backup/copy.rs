@@ -158,7 +158,8 @@ impl<D: RunDisk> Known<D> {
                 .is_some_and(|same| same.key == record.key && same.entry.spot.kind == Kind::Object);
         }
         self.same.as_ref().is_some_and(|Newest { key, entry, .. }| {
-            let is_same_object = entry.spot.kind == Kind::Object && entry.digest == record.entry.digest;
+            let is_equal = entry.digest == record.entry.digest || is_planted(StorageBug::IncrementTrustsRecordNumbers);
+            let is_same_object = entry.spot.kind == Kind::Object && is_equal;
             *key == record.key && entry.lsn == record.entry.lsn && is_same_object
         })
     }

@@ -29,6 +29,11 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
     world.faults_on = false;
     world.network.stop_random_faults();
     world.run(NOTICED_WITHIN, |_| false)?;
+    check_now(world)
+}
+
+/// Checks the verdict without waiting, and leaves the faults on.
+pub fn check_now(world: &mut World) -> Result<(), Violation> {
     for seat in world.cluster.members() {
         check_links(world, seat)?;
         let gets = world.history.keys().into_iter().map(|key| (key, Kind::Get));
