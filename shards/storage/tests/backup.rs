@@ -667,3 +667,26 @@ fn a_bucket_is_read_once_with_several_requests_in_flight_and_an_increment_reads_
         assert!(verify_backup(&node.repository, &full.id, &mut |_| ()).is_sound());
     }
 }
+
+#[test]
+fn a_filled_run_that_vanished_or_was_replaced_is_a_loss_of_the_backup() {
+    for is_replaced in [false, true] {
+        let mut node = Node::new();
+        node.write((0..20).map(|n| (n, vec![1; 20_000])));
+        let (path, ((token, routed), object)) = (node.shard(0).join(STORE_DIR), (key(100), Bytes::from("filled")));
+        let config =
+            StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
+        let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
+        RunStore::open(&path, &config).expect("a store").ingest(&table_of([entry], Lsn(0)))().expect("written");
+        assert_eq!(node.back_up(&[]).losses(), [""; 0]);
+        let files = fs::read_dir(&path).expect("a store").map(|file| file.expect("a file").path());
+        let mut runs: Vec<PathBuf> = files.filter(|path| path.to_string_lossy().contains("/run-")).collect();
+        runs.sort();
+        fs::remove_file(&runs[1]).expect("the fill has left a run");
+        if is_replaced {
+            fs::copy(&runs[0], &runs[1]).expect("copied");
+        }
+        let losses = node.back_up(&[]).losses();
+        assert!(losses.concat().contains("was missing"), "replaced: {is_replaced}: {losses:?}");
+    }
+}
