@@ -91,3 +91,18 @@ fn a_clock_that_differs_from_those_of_the_others_is_a_trouble() {
     shard.handle(message, |_| None);
     check(shard, Trouble::ClockApart, Refusal::ClockSkew);
 }
+
+#[test]
+fn a_replica_with_a_far_clock_does_not_count_for_the_quorum() {
+    let view = support::small_view(1, &["n1", "n2", "n3", "n4"], Keyspace::new("default", 2, ConflictPolicy::Lww));
+    for (behind, expected) in [(0, &[][..]), (1800, &[Trouble::NoQuorum])] {
+        let mut shard = SmallShard::new(support::boot(view.clone()), NOW);
+        for (name, seconds) in [("n2", behind), ("n3", 0), ("n4", 0)] {
+            let node = NodeId::of_name(name);
+            shard.handle(support::link(node, true), |_| None);
+            let stamp = Stamp { epoch: 1, wall: NOW.wall.minus(Duration::from_secs(seconds)), clock: NOW.instant };
+            shard.handle(Event::Message { from: support::peer(node), stamp, message: PeerMessage::Missed }, |_| None);
+        }
+        assert_eq!(shard.core.troubles(NOW).iter().collect::<Vec<_>>(), expected);
+    }
+}

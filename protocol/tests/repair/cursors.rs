@@ -11,7 +11,7 @@ use rondo_protocol::ring::TokenRange;
 use rondo_protocol::ticket::Lsn;
 use rondo_protocol::wire::PeerVersion;
 
-use super::world::{Shape, World, key, version};
+use super::world::{START_MILLIS, Shape, World, key, version};
 
 const OLD: usize = 5000;
 
@@ -113,6 +113,20 @@ fn a_comparison_counts_the_objects_that_a_cursor_has_missed_and_no_others() {
     compare_all(&mut world, 1);
     assert_equal(&world);
     assert_eq!(world.stats(1).cursor_misses, 1);
+}
+
+#[test]
+fn an_object_that_a_pull_refuses_for_its_time_and_takes_later_is_no_miss_of_the_cursor() {
+    let mut world = compared_world(PeerVersion::HIGHEST);
+    let ahead = (world.now.wall.millis() - START_MILLIS) as i64 + 490;
+    write(&mut world, 0..1, 0..1, ahead);
+    // The object arrives by cursor after 80 ms, when it is still too far ahead. The comparison brings it again.
+    world.now.wall = world.now.wall.minus(Duration::from_millis(120));
+    world.latency = Duration::from_millis(40);
+    world.deliver(1, Event::Ordered { order: RepairCommand::Compare { copies: None, source: None } });
+    world.pass(Duration::from_secs(5));
+    assert_equal(&world);
+    assert_eq!((world.stats(1).clock_refused, world.stats(1).cursor_misses), (1, 0));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{Effect, Effects, Event, ShardCore};
 
-use super::world::{Shape, World, key, largest, version};
+use super::world::{Shape, World, key, key_where, largest, version};
 use crate::support;
 
 const OBJECTS: usize = 20_000;
@@ -210,4 +210,24 @@ proptest! {
         prop_assert!(world.nodes[0].store == world.nodes[1].store);
         prop_assert_eq!(world.nodes[0].store.len(), all.len());
     }
+}
+
+#[test]
+fn a_pulled_object_whose_keyspace_loses_a_replica_during_the_load_is_handed_back() {
+    let (mut world, single) = (Shape::default().build(), Shape { copies: 1, ..Shape::default() });
+    let view = single.view(2, "n1");
+    let key = key_where(|key| view.ring.preference_list(view.ring.vnode(key.token()))[0] == view.me);
+    world.nodes[0].keep(&key, &version(1, -1000, 100));
+    world.nodes[1].held_loads = Some(Vec::new());
+    world.open_links(&[]);
+    world.pass(Duration::from_millis(100));
+    for (node, name) in ["n1", "n2"].into_iter().enumerate() {
+        world.deliver(node, Event::ViewChanged { view: single.view(2, name) });
+    }
+    let [loaded] = <[Event; 1]>::try_from(world.nodes[1].held_loads.take().expect("set above")).expect("one load");
+    world.deliver(1, loaded);
+    assert!(world.nodes[1].holds(&key).is_some(), "n2 keeps it as a hint");
+    world.pass(Duration::from_secs(30));
+    assert_eq!((world.nodes[1].holds(&key), world.stats(1).hint_bytes), (None, 0));
+    assert!(world.nodes[0].holds(&key).is_some());
 }

@@ -52,6 +52,8 @@ pub(crate) struct TestNode {
     pub(crate) room: usize,
     /// It never answers an `Ingest`.
     pub(crate) hangs: bool,
+    /// While this is `Some`, it collects the answers to loads, which the core does not get.
+    pub(crate) held_loads: Option<Vec<Event>>,
     /// Bytes that scans have read.
     pub(crate) read: u64,
     disk: DiskState,
@@ -150,6 +152,7 @@ impl Shape {
                 damaged: BTreeSet::new(),
                 room: usize::MAX,
                 hangs: false,
+                held_loads: None,
                 read: 0,
                 disk: DiskState::Writable,
                 appended: Lsn(0),
@@ -380,7 +383,10 @@ impl TestNode {
             Effect::Load { ticket, key } => {
                 let object = self.holds(&key).cloned();
                 let found = object.map_or(LoadResult::Nothing, |object| LoadResult::Object { object, lsn: Lsn(0) });
-                events.push_back(Event::Loaded { ticket, found });
+                match &mut self.held_loads {
+                    Some(held) => held.push(Event::Loaded { ticket, found }),
+                    None => events.push_back(Event::Loaded { ticket, found }),
+                }
             }
             Effect::Scan { ticket, ranges, whole, .. } => {
                 self.meet_damage(&ranges, events);
