@@ -145,6 +145,8 @@ pub enum Planted {
     BusyWhileMemberIsDown,
     /// Planted bug: a node does not report a loss that no other replica can repair.
     SoleLossUnreported,
+    /// Planted bug: a ring change moves a range whose only copy has a loss that no operator has accepted.
+    SoleLossMoves,
     /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
     /// Planted bug: a shard lets a watch resume from a position that predates a restart, a data loss or a topology

@@ -286,6 +286,11 @@ impl ShardCore {
         self.state.repair.wounds.vnodes()
     }
 
+    /// Sets the ranges in which the store has recorded a loss. Call it whenever they change, before the next event.
+    pub fn set_recorded_losses(&mut self, ranges: Vec<TokenRange>) {
+        self.state.repair.wounds.recorded = ranges;
+    }
+
     /// The number of virtual nodes for which this shard still lacks data that it must hold after the ring change. A
     /// virtual node is counted once for each distinct replication factor among the keyspaces.
     pub fn incomplete(&self) -> usize {

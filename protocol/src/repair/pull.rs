@@ -58,7 +58,7 @@ impl SourceState {
     /// Returns the state that this shard reports to a replica that is repairing `group` from it.
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
-        let is_whole = !repair.wounds.touch(group.vnode);
+        let is_whole = repair.is_intact_source(&cx.state.view, group);
         // The repair cursor may include log records that are not durable yet, because the answer is sent only after
         // they are.
         let is_settled = is_whole && cx.state.view.is_present(group) && !repair.ingest.has(group.vnode);

@@ -369,7 +369,8 @@ impl StoreScan {
         if self.epoch != cx.state.view.epoch {
             return Some(Refusal::EpochTooOld);
         }
-        (self.source_state.is_whole && cx.state.repair.wounds.touch(self.group.vnode)).then_some(Refusal::Unreadable)
+        let is_intact = cx.state.repair.is_intact_source(&cx.state.view, self.group);
+        (self.source_state.is_whole && !is_intact).then_some(Refusal::Unreadable)
     }
 
     /// True if the current step has read all its token ranges, but the Merkle tree digests need a further step.

@@ -16,6 +16,7 @@ use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
+use crate::view::ClusterView;
 use crate::watch::feed::{self, timeline};
 
 /// The token ranges in which this replica may have lost data. Covers only vnodes that have other replicas.
@@ -29,6 +30,9 @@ pub(crate) struct Wounds {
     uncertain: BTreeMap<VNode, Vec<TokenRange>>,
     /// The keys of damaged objects in the store. If repair brings no replacement for such an object, it is removed.
     damaged: BTreeSet<ObjectKey>,
+    /// The losses that the store has on record. Those of keys without another replica stay there until an operator
+    /// accepts them.
+    pub(crate) recorded: Vec<TokenRange>,
 }
 
 /// The combined results of the repair sessions that restore a vnode after a data loss.
@@ -237,6 +241,19 @@ impl RepairState {
     /// True if this replica has no wounds (ranges with lost data) and votes on all its registers.
     pub(crate) fn is_whole(&self) -> bool {
         self.wounds.is_whole() && !self.rounds.is_mute()
+    }
+
+    /// True if other replicas may conclude from a pull of `group` that they have all that this replica ever stored.
+    ///
+    /// That is false while a loss of an only copy is not accepted. The group then does not move to other nodes, which
+    /// would report the lost keys as absent.
+    pub(super) fn is_intact_source(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
+        let tokens = view.ring.bits().tokens(group.vnode);
+        let is_only_copy = group.copies.ring.min(view.ring.copies_max()) == 1 && view.is_present(group);
+        let has_loss =
+            || self.wounds.recorded.iter().any(|lost| lost.first <= tokens.last && tokens.first <= lost.last);
+        let lacks_only_copy = is_only_copy && has_loss() && !is_planted(Planted::SoleLossMoves);
+        !self.wounds.touch(group.vnode) && !lacks_only_copy
     }
 
     /// True if this replica has suspended voting on some of its registers until they are repaired.

@@ -144,6 +144,7 @@ impl Shard {
             "stored values are corrupt; their keys are marked as lost on this replica"
         );
         self.store.add_wounds(wounds);
+        self.core.set_recorded_losses(losses_of(self.store.wounds()));
         (self.log.owes_wounds, self.log.has_unrecorded_loss) = (true, true);
     }
 
@@ -167,9 +168,15 @@ impl Shard {
         let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
         if self.store.clear_wounds(has_single_copies, votes) {
             tracing::info!(shard = self.index.0, votes, "the missing data was repaired from the other replicas");
+            self.core.set_recorded_losses(losses_of(self.store.wounds()));
             self.log.owes_wounds = true;
         }
     }
+}
+
+/// The ranges in which the data directory has lost data that it once had.
+pub(crate) fn losses_of(wounds: &Wounds) -> Vec<TokenRange> {
+    ranges_of(wounds.iter().filter(|wound| wound.cause.is_loss()))
 }
 
 pub(crate) fn ranges_of<'a>(wounds: impl Iterator<Item = &'a Wound>) -> Vec<TokenRange> {

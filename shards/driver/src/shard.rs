@@ -63,7 +63,7 @@ use crate::delete_flush::DeleteFlush;
 use crate::device_reads::DeviceReads;
 use crate::device_share::DeviceShare;
 use crate::disk::DiskLook;
-use crate::jobs::{Jobs, ranges_of};
+use crate::jobs::{Jobs, losses_of, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
 use crate::log_tasks::LogState;
 use crate::maintenance::Maintenance;
@@ -175,7 +175,7 @@ impl Shard {
         let (shards, addresses) = (introduction.shards, introduction.addresses.clone());
         let links = Links::new(index, shards, Arc::clone(&view), addresses, now, &mut link_actions);
         let control = Control::of(index, &introduction, &view, durable_state, repair.sweep_interval, now);
-        let core = ShardCore::new(Boot {
+        let mut core = ShardCore::new(Boot {
             shard: index,
             shards: introduction.shards,
             actor,
@@ -188,6 +188,7 @@ impl Shard {
             repair,
             view,
         });
+        core.set_recorded_losses(losses_of(store.wounds()));
         let mut shard = Shard {
             index,
             core,

@@ -49,7 +49,8 @@ impl Cluster {
             shards: profile.shards.iter().map(|count| NonZeroU16::new(*count).expect("nodes have shards")).collect(),
             view: Arc::new(founded.view(ids[0]).expect("a ring")),
             ids,
-            has_new_copies: false,
+            // Fewer than N nodes keep fewer copies, until others join.
+            has_new_copies: founders < REPLICAS.into() && 0 < profile.joining,
             epochs: [(1, founded)].into(),
         }
     }
@@ -82,7 +83,7 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Whether any keyspace ever had a different N, or a change of N was started.
+    /// Whether any keyspace ever had another number of copies, or a change of N was started.
     pub fn has_new_copies(&self) -> bool {
         self.has_new_copies
     }

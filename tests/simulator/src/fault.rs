@@ -31,6 +31,8 @@ pub enum Fault {
     LoseFile { node: Seat, file: StoredFile },
     /// Cuts the power of a serving node and replaces one of its files with one of the same kind from another node.
     SwapFile { node: Seat, file: StoredFile },
+    /// Accepts the recorded losses of a stopped node, as `rondo damage accept --data` does.
+    AcceptLoss { node: Seat },
     /// A majority of the keepers lose their directories at once. An operator declares them lost, and the members vote
     /// in their place.
     LoseKeepers,
@@ -218,6 +220,7 @@ impl fmt::Display for Fault {
             Fault::LoseDisk { node } => write!(f, "lose-disk {node}"),
             Fault::LoseFile { node, file } => write!(f, "lose-file {node} {file}"),
             Fault::SwapFile { node, file } => write!(f, "swap-file {node} {file}"),
+            Fault::AcceptLoss { node } => write!(f, "accept-loss {node}"),
             Fault::LoseKeepers => write!(f, "lose-keepers"),
             Fault::Copy { node } => write!(f, "copy {node}"),
             Fault::PutBack { node } => write!(f, "put-back {node}"),
@@ -260,6 +263,7 @@ impl Fault {
             ("lose-disk", [node]) => Ok(Fault::LoseDisk { node: seat(node)? }),
             ("lose-file", [node, file @ ..]) => Ok(Fault::LoseFile { node: seat(node)?, file: stored_file(file)? }),
             ("swap-file", [node, file @ ..]) => Ok(Fault::SwapFile { node: seat(node)?, file: stored_file(file)? }),
+            ("accept-loss", [node]) => Ok(Fault::AcceptLoss { node: seat(node)? }),
             ("lose-keepers", []) => Ok(Fault::LoseKeepers),
             ("copy", [node]) => Ok(Fault::Copy { node: seat(node)? }),
             ("put-back", [node]) => Ok(Fault::PutBack { node: seat(node)? }),
@@ -351,6 +355,7 @@ mod tests {
             "lose-disk n3",
             "lose-file n3 run 2",
             "swap-file n3 segment 0",
+            "accept-loss n3",
             "lose-keepers",
             "copy n3",
             "put-back n3",

@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 101] = [
+    pub const ALL: [Bug; 102] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -65,6 +65,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::RefillOmitsKeys),
         Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown),
         Bug::Protocol(ProtocolBug::SoleLossUnreported),
+        Bug::Protocol(ProtocolBug::SoleLossMoves),
         Bug::Protocol(ProtocolBug::HintsGoEarly),
         Bug::Protocol(ProtocolBug::PulledBeforeSync),
         Bug::Protocol(ProtocolBug::FilledBeforeStored),
@@ -422,6 +423,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown) => story!("status_promises_the_quorum_of_two_nodes"),
             Bug::Storage(StorageBug::InventoryIgnored) => story!("a_run_that_a_fill_wrote_is_missed_when_it_vanishes"),
             Bug::Protocol(ProtocolBug::SoleLossUnreported) => story!("status_knows_of_a_lost_only_copy"),
+            Bug::Protocol(ProtocolBug::SoleLossMoves) => story!("a_lost_only_copy_moves_only_when_it_is_accepted"),
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
             Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),

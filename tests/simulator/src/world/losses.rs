@@ -5,12 +5,13 @@
 
 use rondo_protocol::causality::VersionVector;
 use rondo_protocol::ring::ObjectKey;
+use rondo_storage::Wounds;
 
 use super::World;
 use crate::checkers::losses::KeyLoss;
 use crate::cluster::Cluster;
-use crate::disk::SimDisk;
 use crate::disk::contents::Contents;
+use crate::disk::{SimDisk, Work, poll};
 use crate::fault::{FaultKind, Seat, StoredFile};
 use crate::history::Key;
 use crate::node::{Node, NodeState};
@@ -79,6 +80,26 @@ impl World {
         self.coverage.met_times(FaultKind::Rot, keys.len() as u64);
         for key in keys.into_iter().map(Key::object_key).chain(registers) {
             self.store_of(seat, &key).rot(key.token().0, key.routed());
+        }
+    }
+
+    /// Removes the wounds from the disks of a machine that is down.
+    pub(super) fn accept_loss(&self, seat: Seat) {
+        let node = &self.nodes[seat.0];
+        for disk in node.disks.iter().filter(|_| node.is_down()) {
+            let own = disk.clone();
+            let mut work: Work<_> = Box::pin(async move { Wounds::accept(&own).await });
+            let accepted = loop {
+                if let Some(accepted) = poll(&mut work) {
+                    break accepted;
+                }
+                let begun = disk.take_begun();
+                assert!(
+                    !begun.is_empty() && begun.iter().all(|(operation, _)| disk.complete(*operation)),
+                    "a hung disk"
+                );
+            };
+            accepted.expect("scenarios accept losses only on disks that work");
         }
     }
 

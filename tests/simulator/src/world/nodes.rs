@@ -99,6 +99,7 @@ impl World {
             Fault::LoseDisk { node } => self.lose_disk(*node),
             Fault::LoseFile { node, file } => self.lose_file(*node, *file, false),
             Fault::SwapFile { node, file } => self.lose_file(*node, *file, true),
+            Fault::AcceptLoss { node } => self.accept_loss(*node),
             Fault::LoseKeepers => self.lose_keepers(),
             Fault::Copy { node } => self.nodes[node.0].copy_directory(),
             Fault::PutBack { node } => self.nodes[node.0].put_copy_back(),
