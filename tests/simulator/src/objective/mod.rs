@@ -107,8 +107,8 @@ impl Run {
         self.require(get_max < GET_MAX, "a get has waited for 200 ms")
     }
 
-    /// Runs nine gets to one put, and then sixteen programs that flood. A crowded shard's queue alone takes 6 ms, so
-    /// the goal is twice the objective.
+    /// Runs nine gets to one put, and then sixteen programs that flood. A crowded shard's queue alone takes 6 ms, and
+    /// a put passes several, so the goal is three times the objective.
     fn flood_widely(&mut self) -> Result<(), Violation> {
         let (load, time) = (Load::new(Pace::Rate(6000), Permille(100)), MILLI * 500);
         let program = self.start(load, WARM_UP * 3 + time);
@@ -119,7 +119,7 @@ impl Run {
         self.world.run(WARM_UP * 3, |_| false)?;
         self.measure(program, Event::WideFlood, time)?;
         self.require(self.figures.failed == 0, "requests have failed")?;
-        self.require(self.figures.get_p99.max(self.figures.put_p99) < P99_MAX * 2, "a P99 is 20 ms or more")
+        self.require(self.figures.get_p99.max(self.figures.put_p99) < P99_MAX * 3, "a P99 is 30 ms or more")
     }
 
     /// Writes new keys beside a replica that is slower than the others.
