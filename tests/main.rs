@@ -21,6 +21,7 @@ mod data_directory;
 mod dev;
 mod disk_faults;
 mod encryption;
+mod flags;
 mod founding;
 mod golden_directories;
 mod grafana;

@@ -466,3 +466,39 @@ fn a_wrong_command_line_or_address_is_status_two() {
     server.stop();
     check(&server, "run", 2);
 }
+
+#[test]
+fn an_unknown_write_is_not_repeated_on_request() {
+    let servers = FakeServer::start_cluster(3, 1);
+    servers[2].behave(Behaviour::Unsure);
+    let result = json(&servers[0], "load --keys 300 --value-size 32 --timeout 60s --no-retry-unknown", 1);
+    assert_eq!((&result["failures"][0]["failure"], &result["repeated"]), (&json!("unknown"), &json!([])), "{result}");
+}
+
+#[test]
+fn unrouted_requests_for_one_key_reach_several_nodes() {
+    let servers = FakeServer::start_cluster(3, 1);
+    let nodes_asked = |flags: &str| {
+        let before: Vec<u64> = servers.iter().map(FakeServer::requests).collect();
+        check(&servers[0], &format!("run --keys 1 --rate 500 --duration 200ms --warmup 0s --timeout 60s{flags}"), 0);
+        servers.iter().zip(before).filter(|(server, before)| *before < server.requests()).count()
+    };
+    assert_eq!((nodes_asked(""), nodes_asked(" --unrouted")), (1, 3));
+}
+
+#[test]
+fn a_hot_set_at_random_times_is_measured_with_the_cpu_of_the_server_and_reported() {
+    let server = FakeServer::start();
+    let folder = tempfile::tempdir().expect("a folder");
+    let [result, page] = ["result.json", "page.html"].map(|name| folder.path().join(name).display().to_string());
+    // The first key is the hot set, and the only one that exists.
+    check(&server, "load --keys 1", 0);
+    let run = "run --keys 1000 --reads 1 --rate 1000 --duration 300ms --warmup 0s --timeout 60s";
+    let flags = format!("--arrivals poisson --distribution hot-set:0.001:0.9 --server-pid {}", std::process::id());
+    check(&server, &format!("{run} {flags} --json {result}"), 0);
+    let measured: Value = serde_json::from_slice(&std::fs::read(&result).expect("a result")).expect("JSON");
+    let [done, not_found] = ["done", "not_found"].map(|name| measured[name].as_u64().expect("a count"));
+    assert!(2 * not_found < done && measured["server_cpu_micros"].is_u64(), "{measured}");
+    assert!(command(&format!("report {result} --output {page}")).output().expect("it runs").status.success());
+    assert!(std::fs::read_to_string(page).expect("a page").contains("hot-set"));
+}
