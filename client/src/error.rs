@@ -293,8 +293,8 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         }
         Refusal::OtherPolicy => (
             "other_policy",
-            "the keyspace does not support this operation: conditional writes and additions need a keyspace of \
-             registers",
+            "the keyspace does not support this operation: conditional writes and additions need register \
+             keyspaces",
         ),
         Refusal::NotRemembered => (
             "not_remembered",

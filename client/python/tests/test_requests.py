@@ -118,8 +118,8 @@ def test_batches_and_listings(either, key):
         (lambda client: client.using(r="most"), rondo.InvalidArgumentError, "r: "),
         (lambda client: client.using("nowhere").get("k"), rondo.InvalidArgumentError, "no keyspace"),
         (lambda client: client.update("k", lambda _: "v"), rondo.InvalidArgumentError, "last write wins"),
-        (lambda client: client.add("k"), rondo.InvalidArgumentError, "keyspace of registers"),
-        (lambda client: client.compare_and_set("k", None, "v"), rondo.InvalidArgumentError, "keyspace of registers"),
+        (lambda client: client.add("k"), rondo.InvalidArgumentError, "register keyspaces"),
+        (lambda client: client.compare_and_set("k", None, "v"), rondo.InvalidArgumentError, "register keyspaces"),
         (lambda client: client.using("carts").update("k", lambda _: 1 / 0), ZeroDivisionError, "zero"),
     ],
 )
