@@ -250,7 +250,7 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
     }
 }
 
-/// Prints the simulator's table of `docs/benchmarks.md`. Fails if an event misses the objective.
+/// Prints latency and failures beside each event. Fails if an event misses the objective.
 fn objective(events: &[Event], scale: Scale, seed: u64) -> ExitCode {
     println!("{}", Figures::HEAD);
     let mut code = ExitCode::SUCCESS;
