@@ -30,7 +30,11 @@ use crate::limits::{
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Followed {
     Keys(Vec<Bytes>),
-    Feed(FeedWanted),
+    Feed {
+        wanted: FeedWanted,
+        /// Whether [`Update::Listing`] is sent. A consumer must ask for it, because those of 0.2.0 do not know it.
+        resumes_listing: bool,
+    },
 }
 
 /// An event of a watch or of a feed.
@@ -58,7 +62,7 @@ pub(super) struct Subscription {
 
 enum UpdateSource {
     Keys(Box<Watch>),
-    Feed(Box<Feed>),
+    Feed { feed: Box<Feed>, resumes_listing: bool },
 }
 
 impl Followed {
@@ -94,8 +98,9 @@ impl Subscription {
         let (options, values) = (Options::new().keyspace(keyspace), Arc::clone(&memory.values));
         let source = match followed {
             Followed::Keys(keys) => UpdateSource::Keys(Box::new(client.watch(keys, &options).share_memory(values))),
-            Followed::Feed(wanted) => {
-                UpdateSource::Feed(Box::new(client.feed(&wanted.memory(API_FEED_BYTES), &options).share_memory(values)))
+            Followed::Feed { wanted, resumes_listing } => {
+                let feed = Box::new(client.feed(&wanted.memory(API_FEED_BYTES), &options).share_memory(values));
+                UpdateSource::Feed { feed, resumes_listing }
             }
         };
         Ok(Subscription {
@@ -124,7 +129,7 @@ impl Subscription {
         };
         next.or_else(|error| match &self.source {
             _ if error.is_retryable() => Ok(Update::Stalled(Problem::of_read(&error))),
-            UpdateSource::Feed(feed) if feed.cursor_error().is_some() => Err(bad_cursor(&error)),
+            UpdateSource::Feed { feed, .. } if feed.cursor_error().is_some() => Err(bad_cursor(&error)),
             _ => Err(self.rest.explain(Problem::of_read(&error), &self.head, GuardedAction::Read(&self.keyspace))),
         })
     }
@@ -184,10 +189,10 @@ impl UpdateSource {
                     WatchEvent::Current { .. } => Update::Progress(None),
                     _ => continue,
                 },
-                UpdateSource::Feed(feed) => match feed.next().await? {
+                UpdateSource::Feed { feed, resumes_listing } => match feed.next().await? {
                     FeedEvent::Key { key, get } => Update::Key(key, get),
                     FeedEvent::Reset => Update::Reset,
-                    FeedEvent::Listing { cursor } => Update::Listing(cursor),
+                    FeedEvent::Listing { cursor } if *resumes_listing => Update::Listing(cursor),
                     FeedEvent::Loaded { cursor } => Update::Loaded(cursor),
                     FeedEvent::Progress { cursor, .. } => Update::Progress(Some(cursor)),
                     _ => continue,

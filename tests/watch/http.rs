@@ -144,7 +144,7 @@ fn a_long_listing_continues_from_the_id_of_a_listing_event() {
     let mut is_loaded = false;
     while !is_loaded {
         streams += 1;
-        for line in open(&cluster, "default", &headers).1.0.lines().map(|line| line.expect("text")) {
+        for line in open(&cluster, "default?listing=resume", &headers).1.0.lines().map(|line| line.expect("text")) {
             resets += usize::from(line == "event: reset");
             is_loaded |= line == "event: loaded";
             if let Some(cursor) = line.strip_prefix("id: ") {
@@ -156,6 +156,9 @@ fn a_long_listing_continues_from_the_id_of_a_listing_event() {
         }
     }
     assert_eq!((keys.len(), resets, 2 < streams), (KEYS, 1, true));
+    let lines = open(&cluster, "default", "").1.0.lines().map(|line| line.expect("text"));
+    let unasked = lines.take_while(|line| line != "event: loaded").filter(|line| line == "event: listing");
+    assert_eq!(unasked.count(), 0, "consumers of 0.2.0 do not know this event");
 }
 
 #[test]

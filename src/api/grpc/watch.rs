@@ -40,17 +40,18 @@ pub(super) async fn watch(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Res
 }
 
 fn decode(message: Bytes) -> Result<(String, Followed), Problem> {
-    let WatchRequest { keyspace, keys, prefix, cursor, from_now, part, parts } = framing::decode(&message)?;
+    let WatchRequest { keyspace, keys, prefix, cursor, from_now, part, parts, resume_listing } =
+        framing::decode(&message)?;
     let slice = u16::try_from(part).ok().zip(u16::try_from(parts.max(1)).ok()).filter(|(part, parts)| part < parts);
     let (part, parts) =
         slice.ok_or_else(|| Problem::bad_request("`part` must be less than `parts`, and `parts` at most 65535"))?;
     let wanted = FeedWanted::new().prefix(prefix).part(part, parts).from_now(from_now).cursor(parse_cursor(&cursor)?);
     let followed = match keys.is_empty() {
-        true => Followed::Feed(wanted),
-        false if wanted == FeedWanted::new() => Followed::Keys(keys),
+        true => Followed::Feed { wanted, resumes_listing: resume_listing },
+        false if wanted == FeedWanted::new() && !resume_listing => Followed::Keys(keys),
         false => {
             return Err(Problem::bad_request(
-                "`keys` cannot be combined with `prefix`, `cursor`, `from_now` or `parts`",
+                "`keys` cannot be combined with `prefix`, `cursor`, `from_now` or `parts`, nor with `resume_listing`",
             ));
         }
     };

@@ -122,6 +122,8 @@ fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
             "cursor" => wanted.cursor(parse_cursor(&text())?),
             "from" if value == b"now" => wanted.from_now(true),
             "from" => return Err(wrong("the only valid value is `now`")),
+            "listing" if value == b"resume" => wanted,
+            "listing" => return Err(wrong("the only valid value is `resume`")),
             "part" => parse_part(&text()).map(|(index, count)| wanted.part(index, count)).map_err(|why| wrong(&why))?,
             _ => return Err(wrong("unknown parameter")),
         };
@@ -135,10 +137,11 @@ fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
         (true, _) => {}
     }
     let resumed = headers.get("last-event-id").map(|id| parse_cursor(&String::from_utf8_lossy(id.as_bytes())));
-    Ok(Followed::Feed(match resumed.transpose()?.flatten() {
+    let wanted = match resumed.transpose()?.flatten() {
         Some(cursor) => wanted.cursor(cursor),
         None => wanted,
-    }))
+    };
+    Ok(Followed::Feed { wanted, resumes_listing: seen.contains(&"listing") })
 }
 
 fn encode(update: Update) -> Bytes {
@@ -184,9 +187,12 @@ mod tests {
         let parsed = |query| parse(query, &HeaderMap::new());
         assert_eq!(parsed("key=a&key=%00").expect("valid"), Followed::Keys(vec!["a".into(), "\0".into()]));
         assert_eq!(parsed("key=a+b%2B").expect("valid"), Followed::Keys(vec!["a b+".into()]));
-        assert_eq!(parsed("").expect("valid"), Followed::Feed(FeedWanted::new()));
+        let feed = |wanted, resumes_listing| Followed::Feed { wanted, resumes_listing };
+        assert_eq!(parsed("").expect("valid"), feed(FeedWanted::new(), false));
+        assert_eq!(parsed("listing=resume").expect("valid"), feed(FeedWanted::new(), true));
+        assert!(parsed("listing=x").is_err() && parsed("key=a&listing=resume").is_err());
         let wanted = FeedWanted::new().prefix("a:").part(1, 4).from_now(true);
-        assert_eq!(parsed("prefix=a%3A&part=1%2F4&from=now&cursor=").expect("valid"), Followed::Feed(wanted));
+        assert_eq!(parsed("prefix=a%3A&part=1%2F4&from=now&cursor=").expect("valid"), feed(wanted, false));
         for query in
             ["key=a&prefix=b", "prefix=a&prefix=b", "part=4/4", "part=1", "from=x", "cursor=00", "r=one", "key=%"]
         {

@@ -234,6 +234,9 @@ pub struct WatchRequest {
     pub part: u32,
     #[prost(uint32, tag = "7")]
     pub parts: u32,
+    /// Also sends the event `listing`.
+    #[prost(bool, tag = "8")]
+    pub resume_listing: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyState {
@@ -278,7 +281,7 @@ pub mod watch_reply {
         /// Why changes are delayed. The stream goes on and misses nothing.
         #[prost(string, tag = "5")]
         Stalled(::prost::alloc::string::String),
-        /// A cursor within a long listing. A call with it continues the listing, without reset_begun.
+        /// With resume_listing: a cursor within a listing. A call with it continues the listing, without reset_begun.
         #[prost(message, tag = "6")]
         Listing(super::WatchProgress),
     }
