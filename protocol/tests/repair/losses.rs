@@ -51,8 +51,8 @@ fn a_damaged_object_without_another_copy_is_removed_and_not_repaired_again() {
     assert!(healed <= 4, "two virtual nodes were healed {healed} times");
 }
 
-/// Which of n1, n2 and n3 end with an object that is older than two sweeps. At first only n1 has it. Both replicas, n1
-/// and n2, are wounded, and n2 first hears from n3, which is a replica of the next ring.
+/// Returns for n1, n2 and n3 whether the node ends with an object that is older than two sweeps. At first only n1 has
+/// it. Both replicas, n1 and n2, are wounded, and n2 first hears from n3, which is a replica of the next ring.
 fn holders_after_wounds_beside_a_coming_replica() -> Vec<bool> {
     let shape = Shape { nodes: vec!["n1", "n2", "n3"], bits: 2, ..Shape::default() };
     let (mut world, old) = (shape.build(), key("lww", 0));
