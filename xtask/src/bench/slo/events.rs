@@ -108,13 +108,13 @@ impl Run<'_> {
 
     pub(super) fn backup(&mut self) -> Result<String, String> {
         let place = self.cluster.directory.path().join(BACKUP);
-        self.job(&["backup", "create", &format!("--to={}", place.display())])
+        self.job(&["backup", "create", &format!("--to={}", place.display())], self.harness.wait_limit)
     }
 
-    /// Runs a command that follows a job of the first node.
-    pub(super) fn job(&mut self, words: &[&str]) -> Result<String, String> {
+    /// Runs a command that follows a job of the first node, and cancels it after `limit`.
+    pub(super) fn job(&mut self, words: &[&str], limit: Duration) -> Result<String, String> {
         let (began, mut job) = (Instant::now(), Background::start(&mut self.command(words))?);
-        let is_done = wait_for(self.short_wait(), || !job.is_running())?;
+        let is_done = wait_for(limit, || !job.is_running())?;
         let (seconds, ended) = (began.elapsed().as_secs_f64(), job.end()?);
         match ended.status.code() {
             Some(0) => Ok(format!("done in {seconds:.0} s")),

@@ -65,8 +65,8 @@ pub struct SloOptions {
     /// Duration of the steady phase.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
     steady_seconds: u64,
-    /// The shortest duration of the other phases. Each waits up to twice as long for its event to end; `wipe`, `join`
-    /// and `leave` wait up to --wait-seconds.
+    /// The shortest duration of the other phases. Each waits up to twice as long for its event to end; `backup`,
+    /// `wipe`, `join` and `leave` wait up to --wait-seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
     phase_seconds: u64,
     /// The number of puts that a node misses in the phase `away` [default: a quarter of the keys]
@@ -208,7 +208,7 @@ impl<'a> Run<'a> {
             Phase::Kill => self.measure_beside(phase, report, Run::kill),
             Phase::Return => self.measure_beside(phase, report, Run::start_victim),
             Phase::Backup => self.measure_beside(phase, report, Run::backup),
-            Phase::Scrub => self.measure_beside(phase, report, |run| run.job(&["scrub"])),
+            Phase::Scrub => self.measure_beside(phase, report, |run| run.job(&["scrub"], run.short_wait())),
             Phase::Flood => self.measure_beside(phase, report, Run::flood),
             Phase::Overload => self.overload(report),
             Phase::Ingest => self.measure_beside(phase, report, Run::ingest),
@@ -227,7 +227,7 @@ impl<'a> Run<'a> {
         ended.map_or(Ok(()), |(node, _)| Err(format!("n{node} has ended, perhaps for lack of memory")))
     }
 
-    /// The longest wait for a backup, for a scrub, and for nodes that have missed only a few seconds.
+    /// The longest wait for a scrub, and for nodes that have missed only a few seconds.
     fn short_wait(&self) -> Duration {
         2 * self.phase_time
     }
