@@ -78,6 +78,8 @@ pub enum Planted {
     /// Planted bug: a replica lets others repair incrementally from a position in its log, although it has since
     /// received a bulk copy. Bulk-copied objects bypass the log, so the incremental repair misses them.
     CursorOutlivesFill,
+    /// Planted bug: a repair cursor counts although its source has since returned to an earlier state of its log.
+    CursorOutlivesRollback,
     /// Planted bug: a register's coordinator uses the same cached state twice to skip the Paxos prepare phase. The
     /// second time, its ballot is outdated.
     BallotTwice,
@@ -219,6 +221,10 @@ pub enum Planted {
     EqualShares,
     /// Planted bug: one connection may have a thousand slow gets in progress, ahead of all other connections.
     NoFairShare,
+    /// Planted bug: a client refuses a self-signed certificate that is marked as a CA, although it trusts it.
+    SelfSignedRefused,
+    /// Planted bug: a client accepts every self-signed certificate that is marked as a CA.
+    SelfSignedTrusted,
 }
 
 #[cfg(feature = "planted")]

@@ -118,7 +118,8 @@ impl History {
     /// objects of `vnode`, or `None` if the cursor is invalid.
     pub(super) fn since(&self, vnode: VNode, cursor: RepairCursor) -> Option<Lsn> {
         let former = || self.former.iter().find(|former| former.name == cursor.run);
-        let shared = if cursor.run == self.run { cursor.upto } else { cursor.upto.min(former()?.upto) };
+        let is_current = cursor.run == self.run || is_planted(Planted::CursorOutlivesRollback);
+        let shared = if is_current { cursor.upto } else { cursor.upto.min(former()?.upto) };
         (cursor.lineage == self.lineage(vnode)).then_some(shared)
     }
 

@@ -163,10 +163,15 @@ pub fn first_address(seat: Seat) -> String {
     format!("{seat}:7601")
 }
 
-/// The node key that belongs to a data directory.
+/// The part of a data directory's ID that it shares with its copies.
+pub fn original(disk: u64) -> u64 {
+    disk >> 32
+}
+
+/// The node key that belongs to a data directory and to its copies.
 pub fn node_key(disk: u64) -> NodeKey {
     let mut key = [0; 32];
-    key[..8].copy_from_slice(&disk.to_le_bytes());
+    key[..8].copy_from_slice(&original(disk).to_le_bytes());
     NodeKey(key)
 }
 

@@ -38,8 +38,12 @@ pub enum Fault {
     LoseKeepers,
     /// Copies the data directory of a node that is down.
     Copy { node: Seat },
-    /// Replaces the node's data directory with the copy made earlier.
+    /// Replaces the node's data directory with the copy made earlier. The directory keeps its ID.
     PutBack { node: Seat },
+    /// Cuts the power of these nodes. They continue on copies of their directories, which get new IDs.
+    Clone { nodes: Vec<Seat> },
+    /// Cuts the power of a node. It continues on the copy made earlier, which gets a new ID.
+    RollBack { node: Seat },
     /// These nodes write their memtables to the sorted stores, as before a backup.
     Checkpoint { nodes: Vec<Seat> },
     /// Corrupts all objects in a node's sorted stores. The node notices only when it reads them.
@@ -148,6 +152,10 @@ pub enum FaultKind {
     LostDisk,
     /// A run or a log segment vanished, or was replaced by another one.
     LostFile,
+    /// A node continued on a copy of its directory.
+    Cloned,
+    /// A node continued on an earlier state of its directory.
+    RolledBack,
     /// A stored object was corrupted.
     Rot,
     /// A crash lost unsynced bytes.
@@ -224,6 +232,8 @@ impl fmt::Display for Fault {
             Fault::LoseKeepers => write!(f, "lose-keepers"),
             Fault::Copy { node } => write!(f, "copy {node}"),
             Fault::PutBack { node } => write!(f, "put-back {node}"),
+            Fault::Clone { nodes } => write!(f, "clone {}", names(nodes)),
+            Fault::RollBack { node } => write!(f, "roll-back {node}"),
             Fault::Checkpoint { nodes } => write!(f, "checkpoint {}", names(nodes)),
             Fault::Rot { node } => write!(f, "rot {node}"),
             Fault::Stop { nodes } => write!(f, "stop {}", names(nodes)),
@@ -267,6 +277,8 @@ impl Fault {
             ("lose-keepers", []) => Ok(Fault::LoseKeepers),
             ("copy", [node]) => Ok(Fault::Copy { node: seat(node)? }),
             ("put-back", [node]) => Ok(Fault::PutBack { node: seat(node)? }),
+            ("clone", nodes) => Ok(Fault::Clone { nodes: seats(nodes)? }),
+            ("roll-back", [node]) => Ok(Fault::RollBack { node: seat(node)? }),
             ("checkpoint", nodes) => Ok(Fault::Checkpoint { nodes: seats(nodes)? }),
             ("rot", [node]) => Ok(Fault::Rot { node: seat(node)? }),
             ("stop", nodes) => Ok(Fault::Stop { nodes: seats(nodes)? }),
@@ -359,6 +371,8 @@ mod tests {
             "lose-keepers",
             "copy n3",
             "put-back n3",
+            "clone n1 n2",
+            "roll-back n3",
             "rot n3",
             "stop n3",
             "start n1 n2 n3",

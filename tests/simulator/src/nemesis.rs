@@ -34,6 +34,10 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
         at = at + random.time(MILLI * 100, MILLI * 1500);
         draw_file_loss(profile, random, at, &mut script);
     }
+    let mut at = Instant(0);
+    while (profile.clones || profile.rolls_back) && at < end {
+        at = draw_copy(profile, random, at, &mut script);
+    }
     script.sort_by_key(|step| step.at);
     script.retain(|step| step.at < end);
     script
@@ -152,6 +156,31 @@ fn draw_file_loss(profile: &Profile, random: &mut Random, at: Instant, script: &
     // The bound of the clock may be lost with the log, as with a whole directory.
     let started = at + random.time(MILLI * 1100, MILLI * 2000);
     script.push(Step { at: started, fault: Fault::Start { nodes: vec![node] } });
+}
+
+/// Draws a clone or a rollback after the time `after`, and returns the time of its last step.
+fn draw_copy(profile: &Profile, random: &mut Random, after: Instant, script: &mut Vec<Step>) -> Instant {
+    let mut at = after + random.time(MILLI * 100, MILLI * 1000);
+    let mut nodes = vec![Seat(random.index(profile.shards.len()))];
+    let mut add = |at: Instant, fault: Fault| script.push(Step { at, fault });
+    if profile.rolls_back && (!profile.clones || random.happens(Permille(500))) {
+        let node = nodes[0];
+        add(at, Fault::Crash { nodes: nodes.clone() });
+        add(at, Fault::Copy { node });
+        add(at + MILLI, Fault::Start { nodes: nodes.clone() });
+        at = at + random.time(MILLI * 200, MILLI * 1500);
+        add(at, Fault::RollBack { node });
+        // The bound of the clock is rolled back with the log.
+        at = at + MILLI * 1100;
+    } else {
+        if random.happens(Permille(300)) {
+            nodes = (0..profile.shards.len()).map(Seat).collect();
+        }
+        add(at, Fault::Clone { nodes: nodes.clone() });
+    }
+    at = at + random.time(MILLI, MILLI * 500);
+    add(at, Fault::Start { nodes });
+    at
 }
 
 fn draw_kind(weights: &StepWeights, random: &mut Random) -> Option<FaultKind> {

@@ -67,6 +67,8 @@ pub struct Node {
     pub knocks_at: Instant,
     /// Whether the node has left the cluster.
     pub has_left: bool,
+    /// Whether the next start finds that the data directory is a copy.
+    pub is_copy: bool,
     /// A saved copy of the data directory.
     copy: Option<Copy>,
     identity: Identity,
@@ -136,6 +138,7 @@ impl Node {
             keeping: None,
             knocks_at: Instant(0),
             has_left: false,
+            is_copy: false,
             copy: None,
             identity: Identity::default(),
             dealt: 0,
@@ -201,20 +204,34 @@ impl Node {
         // Keep the incarnation: a replacement takes over a second, so the one derived from the clock would be newer
         // anyway.
         let incarnation = self.identity.incarnation;
-        (self.durable_state, self.keeping) = (None, None);
+        (self.durable_state, self.keeping, self.is_copy) = (None, None, false);
         self.disk += 1000 << 32;
         (self.disks, self.identity) = (disks, Identity { incarnation, is_clean: false });
     }
 
-    /// Saves a copy of the data directory. The node must be down.
+    /// Saves a copy of the data directory, if the node is down.
     pub fn copy_directory(&mut self) {
+        if !self.is_down() {
+            return;
+        }
         let disks = self.disks.iter().map(SimDisk::copy).collect();
         let sorted = self.sorted.iter().map(SharedStore::copy).collect();
         let catalogues = self.catalogues.iter().map(MemoryHome::copy).collect();
         self.copy = Some(Copy { disks, sorted, catalogues, durable_state: self.durable_state.clone() });
     }
 
-    /// Restores the copy. The node notices that the files are copies, and starts with a new incarnation.
+    /// Whether the saved copy is of the current data directory. The cluster refuses a copy of a former one.
+    pub fn has_copy(&self) -> bool {
+        let saved = self.copy.as_ref().and_then(|copy| copy.durable_state.as_ref());
+        saved.is_some_and(|state| state.disk == self.disk)
+    }
+
+    /// Makes the next start recognise the data directory as a copy.
+    pub fn become_copy(&mut self) {
+        (self.is_copy, self.identity.is_clean) = (true, false);
+    }
+
+    /// Restores the saved copy. The node starts with a new incarnation.
     pub fn put_copy_back(&mut self) {
         let Some(Copy { disks, sorted, catalogues, durable_state }) = self.copy.take() else { return };
         self.catalogues = catalogues;

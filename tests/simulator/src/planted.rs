@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 102] = [
+    pub const ALL: [Bug; 103] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -73,6 +73,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::PullOverwrites),
         Bug::Protocol(ProtocolBug::CursorOutlivesWound),
         Bug::Protocol(ProtocolBug::CursorOutlivesFill),
+        Bug::Protocol(ProtocolBug::CursorOutlivesRollback),
         Bug::Protocol(ProtocolBug::ReadJoinsLate),
         Bug::Protocol(ProtocolBug::BallotTwice),
         Bug::Protocol(ProtocolBug::NotAskedFirst),
@@ -426,6 +427,9 @@ impl Bug {
             Bug::Protocol(ProtocolBug::SoleLossMoves) => story!("a_lost_only_copy_moves_only_when_it_is_accepted"),
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
+            Bug::Protocol(ProtocolBug::CursorOutlivesRollback) => {
+                story!("a_rollback_voids_the_cursors_of_other_replicas")
+            }
             Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),
             Bug::Protocol(ProtocolBug::MissingQuorumUnreported) => story!("status_knows_the_quorum_of_the_next_ring"),
             Bug::Protocol(ProtocolBug::PartitionUnreported) => story!("status_knows_of_a_cut_link"),

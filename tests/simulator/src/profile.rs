@@ -29,6 +29,10 @@ pub struct Profile {
     pub survives_losses: bool,
     /// Whether single runs and log segments vanish or are replaced.
     pub loses_files: bool,
+    /// Whether nodes continue on copies of their directories.
+    pub clones: bool,
+    /// Whether one node continues on an earlier state of its directory.
+    pub rolls_back: bool,
     pub network: NetworkMix,
     pub disk: DiskMix,
     /// Each node's wall clock is off by up to this much from the start.
@@ -192,6 +196,8 @@ impl Profile {
             loses_nothing: false,
             survives_losses: false,
             loses_files: false,
+            clones: false,
+            rolls_back: false,
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
             checks_status: false,
@@ -230,6 +236,20 @@ impl Profile {
         });
         // A lost run may uncover deleted values. Repair removes them only with the help of an intact replica.
         self.loses_files = random.happens(Permille(300)) && self.survives_losses && !self.loses_nothing;
+        // Copies that also have new addresses need an operator to restore their votes.
+        self.clones = random.happens(Permille(300)) && self.survives_losses && !self.steps.has(&[FaultKind::Moved]);
+        if random.happens(Permille(200)) && self.survives_losses && !self.loses_nothing {
+            self.roll_back();
+        }
+    }
+
+    /// Rolls one directory back. Until that replica has caught up, a majority may lack a write. So no keys move, and no
+    /// watcher runs.
+    fn roll_back(&mut self) {
+        (self.rolls_back, self.has_watchers, self.has_feeds) = (true, false, false);
+        [FaultKind::NewRing, FaultKind::NewRack, FaultKind::Replaced]
+            .into_iter()
+            .for_each(|kind| self.steps.set(kind, 0));
     }
 
     /// Makes epoch changes frequent, by altering a keyspace without moving keys, while many registers are changed.
@@ -267,6 +287,8 @@ impl Profile {
             loses_nothing: false,
             survives_losses: false,
             loses_files: false,
+            clones: false,
+            rolls_back: false,
             network: NetworkMix { latency: (MILLI / 10, MILLI), held_max: MILLI * 3000, ..NetworkMix::default() },
             disk: DiskMix { latency: (MILLI / 10, MILLI), kept: Permille(0), garbled: Permille(0), piece_bytes: 4096 },
             clock_skew: Duration::ZERO,
@@ -328,6 +350,8 @@ impl Profile {
             (FaultKind::TornWrite, crashes && disk.kept.0 + disk.garbled.0 > 0),
             (FaultKind::FailedSync, steps.has(&[FaultKind::FailedWrite])),
             (FaultKind::LostFile, self.loses_files),
+            (FaultKind::Cloned, self.clones),
+            (FaultKind::RolledBack, self.rolls_back),
             (FaultKind::OldPeer, self.has_old_peers),
             (FaultKind::SmallLimits, self.small_limits.is_some()),
         ];

@@ -191,12 +191,14 @@ pub(crate) fn evidence<'a>(world: &'a World, copies: &'a [Copy], is_swept: bool,
         FaultKind::LostDisk,
         FaultKind::Recovered,
     ];
-    let clocks_agree = profile.clock_skew.is_zero() && !steps.has(&disturbs_clocks) && !profile.loses_files;
+    let restarts = steps.has(&disturbs_clocks) || profile.loses_files || profile.clones || profile.rolls_back;
+    let clocks_agree = profile.clock_skew.is_zero() && !restarts;
     Evidence {
         history: &world.history,
         dots: &world.dots,
         copies,
         losses: &world.losses,
+        rolled_back_at: world.rolled_back_at,
         ring_changes: &world.ring_changes,
         horizons: &world.horizons,
         is_swept,
@@ -221,13 +223,14 @@ fn check_in_sync(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Runs until the keys are on their new replicas and leaving nodes have handed over their data.
+/// Runs until the keys are on their new replicas, leaving nodes have handed over their data, and copied directories
+/// have their votes.
 fn end_ring_change(world: &mut World) -> Result<(), Violation> {
     let is_over = |world: &World| {
         let latest = world.cluster.latest();
         let is_told = |shard: &SimShard| shard.core().epoch() == latest.epoch;
         let is_settled = latest.next.is_none() && latest.members.iter().all(|member| 0 < member.weight);
-        is_settled && world.shards().all(is_told)
+        is_settled && world.are_copies_recorded() && world.shards().all(is_told)
     };
     world.run(HEAL_TIME_MAX, is_over)?;
     if is_over(world) {

@@ -54,7 +54,7 @@ fn check_order(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
         for (later_id, later, later_dot) in &written {
             // A fallback node does not know the versions that the replicas hold.
             let is_known = later.is_strict() && earlier.is_on_all() && !evidence.losses.excuses(*earlier_id);
-            let on_all = is_known && earlier.is_before(later);
+            let on_all = is_known && earlier.is_before(later) && !evidence.is_rolled_back(earlier, later);
             let in_view = later.context.covers(*earlier_dot) && earlier_id != later_id;
             let by_clock = evidence.clocks_agree && earlier.is_before(later);
             if (on_all || in_view || by_clock) && later_dot <= earlier_dot {

@@ -68,6 +68,8 @@ pub struct Evidence<'a> {
     pub copies: &'a [Copy],
     /// The losses of stored data, and the writes that they excuse.
     pub losses: &'a Losses,
+    /// When a data directory was rolled back.
+    pub rolled_back_at: Option<Instant>,
     /// The times at which the ring was replaced.
     pub ring_changes: &'a [Instant],
     /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
@@ -88,7 +90,14 @@ impl Evidence<'_> {
     pub fn must_meet(&self, write: &Operation, read: &Operation) -> bool {
         let is_left_behind =
             self.ring_changes.iter().any(|at| write.started <= *at && *at <= read.ended.unwrap_or(*at));
-        self.healed_at <= read.started || write.meets(read) && (write.is_of_most() || !is_left_behind)
+        let is_kept = (write.is_of_most() || !is_left_behind) && !self.is_rolled_back(write, read);
+        self.healed_at <= read.started || write.meets(read) && is_kept
+    }
+
+    /// Whether `later` may have met a replica that had lost `write` in a rollback and had not caught up.
+    pub fn is_rolled_back(&self, write: &Operation, later: &Operation) -> bool {
+        let is_between = |at: Instant| write.started <= at && at <= later.ended.unwrap_or(at);
+        self.rolled_back_at.is_some_and(is_between) && later.started < self.healed_at
     }
 }
 

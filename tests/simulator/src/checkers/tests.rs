@@ -112,6 +112,7 @@ impl Told {
             history: &self.history,
             dots: &self.dots,
             copies: &self.copies,
+            rolled_back_at: None,
             ring_changes: &[],
             horizons: &[],
             is_swept: false,

@@ -116,7 +116,11 @@ impl World {
     }
 
     /// Records that a machine is about to lose its copies of `keys`. Returns false if the fault must be skipped.
-    fn admit_loss(&mut self, seat: Seat, keys: &[Key]) -> bool {
+    pub(super) fn admit_loss(&mut self, seat: Seat, keys: &[Key]) -> bool {
+        // A node that was rolled back does not report when it has repaired its loss.
+        if self.rolled_back_at.is_some() {
+            return false;
+        }
         self.close_repaired_losses();
         let losses: Vec<KeyLoss> = keys.iter().map(|key| self.loss_of(seat, *key)).collect();
         if !self.profile.survives_losses {

@@ -10,7 +10,7 @@ use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 
 use super::{Occurrence, ShardEvent, ShardLife, World};
 use crate::checkers::{Violation, new_ring};
-use crate::cluster::{self, REPLICAS};
+use crate::cluster::{self, REPLICAS, original};
 use crate::fault::{FaultKind, Seat};
 use crate::random::Permille;
 
@@ -61,19 +61,20 @@ impl World {
     }
 
     /// Whether a machine has persisted the latest epoch.
-    fn knows_latest(&self, seat: Seat) -> bool {
+    pub(super) fn knows_latest(&self, seat: Seat) -> bool {
         let known = self.nodes[seat.0].durable_state.as_ref().map(|durable_state| durable_state.topology.epoch);
         known == Some(self.cluster.latest().epoch)
     }
 
-    /// Whether a majority of the keepers still have their directories. If `seat` is given, assumes that it loses its
-    /// own and counts only keepers that have persisted the latest epoch.
+    /// Whether a majority of the keepers still have their directories, or copies of them. If `seat` is given, assumes
+    /// that it loses its own and counts only keepers that vote and have persisted the latest epoch.
     pub(super) fn has_keepers_without(&self, seat: Option<Seat>) -> bool {
         let latest = self.cluster.latest();
         let is_whole = |keeper: &&NodeId| {
             let node = &self.nodes[self.cluster.seat(**keeper).0];
-            let is_left = seat.is_none_or(|lost| lost != node.seat && self.knows_latest(node.seat));
-            is_left && latest.member(node.id).is_some_and(|member| member.disk == node.disk)
+            let votes = || self.is_recorded(node.seat) && self.knows_latest(node.seat);
+            let is_left = seat.is_none_or(|lost| lost != node.seat && votes());
+            is_left && latest.member(node.id).is_some_and(|member| original(member.disk) == original(node.disk))
         };
         let keepers = latest.keepers();
         keepers.len() / 2 < keepers.iter().filter(is_whole).count()

@@ -7,6 +7,7 @@
 mod answers;
 mod calls;
 mod clients;
+mod copies;
 mod feeds;
 mod lists;
 mod load;
@@ -91,6 +92,8 @@ pub struct World {
     lost_registers: BTreeSet<Seat>,
     /// Whether a majority of the replicas may have lost agreed register state.
     pub(crate) has_lost_majority: bool,
+    /// When a data directory was rolled back. No data is destroyed after that.
+    pub(crate) rolled_back_at: Option<Instant>,
     /// The times at which the ring was replaced.
     pub(crate) ring_changes: Vec<Instant>,
     /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
@@ -247,6 +250,7 @@ impl World {
             losses: Losses::default(),
             lost_registers: BTreeSet::new(),
             has_lost_majority: false,
+            rolled_back_at: None,
             ring_changes: Vec::new(),
             horizons: Vec::new(),
             random,

@@ -102,6 +102,8 @@ impl World {
             Fault::AcceptLoss { node } => self.accept_loss(*node),
             Fault::LoseKeepers => self.lose_keepers(),
             Fault::Copy { node } => self.nodes[node.0].copy_directory(),
+            Fault::Clone { nodes } => self.clone_directories(nodes),
+            Fault::RollBack { node } => self.roll_back(*node),
             Fault::PutBack { node } => self.nodes[node.0].put_copy_back(),
             Fault::Checkpoint { nodes } => {
                 let checkpoint =
@@ -184,6 +186,7 @@ impl World {
             }
             return;
         };
+        let durable_state = self.recognise_copy(seat, durable_state);
         // The node may have persisted a topology that it did not get to adopt.
         if !self.note_epoch(seat, &durable_state.topology) {
             return;

@@ -1,0 +1,75 @@
+//! The faults in which a node continues on a copy of its data directory, and recognises it as a copy.
+//!
+//! A *clone* is a copy of the newest state, as after a move to another disk. It excuses nothing. A *rollback* returns to
+//! an earlier copy. The node then serves stale data until it has caught up, and has forgotten its promises for
+//! registers. All else must hold, and in the end no write is lost.
+
+use rondo_protocol::topology::{DurableState, Member};
+
+use super::World;
+use crate::cluster::original;
+use crate::fault::{FaultKind, Seat};
+
+impl World {
+    /// Cuts the power of these machines, and replaces their data directories with copies.
+    pub(super) fn clone_directories(&mut self, seats: &[Seat]) {
+        // Each directory that the cluster has not recorded yet costs a vote.
+        let is_recorded = |seat: &Seat| self.is_recorded(*seat) && self.knows_latest(*seat);
+        let members = self.cluster.members();
+        if !members.iter().all(is_recorded) {
+            return;
+        }
+        let cloned: Vec<Seat> = members.into_iter().filter(|member| seats.contains(member)).collect();
+        self.crash(&cloned);
+        for seat in cloned {
+            self.nodes[seat.0].become_copy();
+            self.coverage.met(FaultKind::Cloned);
+        }
+    }
+
+    /// Cuts the power of a machine and puts its earlier copy in place, if the cluster must survive that.
+    pub(super) fn roll_back(&mut self, seat: Seat) {
+        let is_possible = self.nodes[seat.0].has_copy() && self.is_recorded(seat);
+        if !is_possible || !self.has_keepers_without(Some(seat)) || !self.admit_loss(seat, &self.history.keys()) {
+            return;
+        }
+        self.crash(&[seat]);
+        let node = &mut self.nodes[seat.0];
+        node.put_copy_back();
+        node.become_copy();
+        self.dots.forget_clocks(node.id);
+        (self.rolled_back_at, self.has_lost_majority) = (Some(self.now()), true);
+        self.coverage.met(FaultKind::RolledBack);
+    }
+
+    /// Gives a starting node's directory a new ID if it is a copy, with the newest topology that a member can tell it.
+    pub(super) fn recognise_copy(&mut self, seat: Seat, kept: DurableState) -> DurableState {
+        if !core::mem::take(&mut self.nodes[seat.0].is_copy) {
+            return kept;
+        }
+        let serving = self.nodes.iter().filter(|node| node.serving().is_some());
+        let known = serving.filter_map(|node| node.durable_state.as_ref()).chain([&kept]);
+        let newest = known.map(|state| &state.topology).max_by_key(|topology| topology.epoch);
+        // A node that is no member any more learns that as any other node does.
+        let newest = newest.filter(|topology| topology.member(self.cluster.id(seat)).is_some());
+        let topology = newest.unwrap_or(&kept.topology).clone();
+        let state = DurableState::of_copy(kept, self.random.draw(), &seat.to_string(), topology);
+        self.nodes[seat.0].disk = state.disk;
+        state
+    }
+
+    /// Whether each member that runs on a copy has got its vote back.
+    pub(crate) fn are_copies_recorded(&self) -> bool {
+        let is_unrecorded_copy = |member: &Member| {
+            let disk = self.nodes[self.cluster.seat(member.id()).0].disk;
+            member.disk != disk && original(member.disk) == original(disk)
+        };
+        !self.cluster.latest().members.iter().any(is_unrecorded_copy)
+    }
+
+    /// Whether the latest topology names the directory on which a machine runs or will start.
+    pub(super) fn is_recorded(&self, seat: Seat) -> bool {
+        let node = &self.nodes[seat.0];
+        !node.is_copy && self.cluster.latest().member(node.id).is_some_and(|member| member.disk == node.disk)
+    }
+}
