@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use rondo_protocol::planted::{Planted, is_planted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -35,8 +36,8 @@ impl ServerCertVerifier for CaFileVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.chains.verify_server_cert(leaf, issuers, name, ocsp, now) {
-            Err(error) if is_ca(&error) => {
-                if !self.trusted.iter().any(|trusted| trusted == leaf) {
+            Err(error) if is_ca(&error) && !is_planted(Planted::SelfSignedRefused) => {
+                if !self.trusted.iter().any(|trusted| trusted == leaf) && !is_planted(Planted::SelfSignedTrusted) {
                     return Err(CertificateError::UnknownIssuer.into());
                 }
                 verify_server_name(&ParsedCertificate::try_from(leaf)?, name).map(|()| ServerCertVerified::assertion())
@@ -65,5 +66,43 @@ impl ServerCertVerifier for CaFileVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.chains.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+    use rondo_protocol::planted::plant;
+    use rustls::RootCertStore;
+
+    use super::*;
+
+    /// A certificate for `db.example`, as `openssl req -x509` makes it.
+    fn self_signed() -> CertificateDer<'static> {
+        let mut certificate = CertificateParams::new(["db.example".to_owned()]).expect("a name");
+        certificate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        certificate.self_signed(&KeyPair::generate().expect("a key")).expect("signed").der().clone()
+    }
+
+    /// Whether a client accepts the certificate in its CA file, and whether it accepts another one for the same name.
+    fn accepted() -> [bool; 2] {
+        let (own, mut authorities) = (self_signed(), RootCertStore::empty());
+        authorities.add(own.clone()).expect("a CA");
+        let library = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), library).build();
+        let verifier = CaFileVerifier { chains: chains.expect("a CA"), trusted: vec![own.clone()] };
+        let name = ServerName::try_from("db.example").expect("a name");
+        [own, self_signed()].map(|leaf| verifier.verify_server_cert(&leaf, &[], &name, &[], UnixTime::now()).is_ok())
+    }
+
+    #[test]
+    fn only_the_self_signed_certificate_of_the_ca_file_is_accepted_and_planted_bugs_are_caught() {
+        assert_eq!(accepted(), [true, false]);
+        for bug in [Planted::SelfSignedRefused, Planted::SelfSignedTrusted] {
+            plant(Some(bug));
+            let accepted = accepted();
+            plant(None);
+            assert_ne!(accepted, [true, false], "{bug:?}");
+        }
     }
 }

@@ -73,6 +73,14 @@ pub enum StorageBug {
     AbsentQuorumIgnored,
     /// Planted bug: the retention of a schedule counts a jump of the clock as age.
     ClockJumpExpiresBackups,
+    /// Planted bug: an upload counts as complete although its last request has failed.
+    FailedUploadCounts,
+    /// Planted bug: a restore from object storage has one request in flight.
+    SerialDownloads,
+    /// Planted bug: the memory above which the kernel throttles a control group counts as usable.
+    MemoryHighIgnored,
+    /// Planted bug: deletes stay in the memtable until further writes fill it, so an idle shard frees no space.
+    IdleShardKeepsDeletes,
 }
 
 #[cfg(feature = "planted")]

@@ -19,6 +19,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -387,6 +388,26 @@ fn a_backup_to_a_bucket_that_fails_at_any_request_is_resumed_and_holds_the_store
 }
 
 #[test]
+#[cfg(feature = "planted")]
+fn an_upload_that_fails_unnoticed_is_caught() {
+    use rondo_storage::planted::{StorageBug, plant};
+    // One request fails, and the later ones succeed.
+    let is_unsound = |request: usize| {
+        let (mut node, bucket) = (Node::new(), Arc::new(MemoryBucket::default()));
+        node.repository = Repository::create(Medium::Bucket(bucket.clone()), &keyring(), CLUSTER).expect("empty");
+        node.write((0..100).map(|n| (n, vec![1; 1500])));
+        bucket.fail_one_write(request);
+        let made = node.try_backup(&[]);
+        made.is_ok_and(|made| !verify_backup(&node.repository, &made.id, &mut |_| ()).is_sound())
+    };
+    assert!(!(0..30).any(is_unsound));
+    plant(Some(StorageBug::FailedUploadCounts));
+    let is_caught = (0..30).any(is_unsound);
+    plant(None);
+    assert!(is_caught);
+}
+
+#[test]
 fn a_manifest_that_was_changed_or_is_of_another_version_is_refused_by_name() {
     let (node, [full, _]) = two_backups();
     let path = node.repository.backup_path(&full.id).join("manifest");
@@ -597,9 +618,20 @@ struct DistantBucket {
     /// The bytes that were read, and the number of large reads that must still begin before any returns.
     reads: Mutex<(u64, usize)>,
     begun: Condvar,
+    /// How long a large read waits for the others, and whether one has waited in vain.
+    patience: Duration,
+    is_serial: AtomicBool,
 }
 
 impl DistantBucket {
+    /// Creates a node with 9 MB of values, whose backups go to such a bucket.
+    fn with_node(keyring: &rondo_storage::Keyring, patience: Duration) -> (Node, Arc<DistantBucket>) {
+        let (mut node, bucket) = (Node::new(), Arc::new(DistantBucket { patience, ..DistantBucket::default() }));
+        node.repository = Repository::create(Medium::Bucket(bucket.clone()), keyring, CLUSTER).expect("empty");
+        node.write((0..3000).map(|n| (n, vec![n as u8; 3000])));
+        (node, bucket)
+    }
+
     /// Returns the bytes that `work` downloads.
     fn download(&self, at_once: usize, work: impl FnOnce()) -> u64 {
         *self.reads.lock().expect("no panic") = (0, at_once);
@@ -624,8 +656,8 @@ impl Bucket for DistantBucket {
         if 100_000 < bytes.len() {
             reads.1 = reads.1.saturating_sub(1);
             self.begun.notify_all();
-            let waited = self.begun.wait_timeout_while(reads, Duration::from_secs(60), |reads| 0 < reads.1);
-            assert!(!waited.expect("no panic").1.timed_out(), "each request waits for the one before it");
+            let waited = self.begun.wait_timeout_while(reads, self.patience, |reads| 0 < reads.1);
+            self.is_serial.fetch_or(waited.expect("no panic").1.timed_out(), Ordering::Relaxed);
         }
         Ok((bytes, length))
     }
@@ -650,9 +682,7 @@ impl Bucket for DistantBucket {
 #[test]
 fn a_bucket_is_read_once_with_several_requests_in_flight_and_an_increment_reads_little() {
     for keyring in [keyring(), rondo_storage::Keyring::of_test()] {
-        let (mut node, bucket) = (Node::new(), Arc::new(DistantBucket::default()));
-        node.repository = Repository::create(Medium::Bucket(bucket.clone()), &keyring, CLUSTER).expect("empty");
-        node.write((0..3000).map(|n| (n, vec![n as u8; 3000])));
+        let (mut node, bucket) = DistantBucket::with_node(&keyring, Duration::from_secs(60));
         let full = node.back_up(&[]);
         node.write((0..3000).step_by(7).map(|n| (n, vec![1; 3000])));
         let for_increment = bucket.download(0, || {
@@ -664,8 +694,21 @@ fn a_bucket_is_read_once_with_several_requests_in_flight_and_an_increment_reads_
         let (last, stored) = (&node.made[1], node.made.iter().map(BackupManifest::bytes).sum::<u64>());
         let read = bucket.download(4, || assert!(node.read(&last.id) == (node.contents.clone(), Losses::default())));
         assert!(read < stored + stored / 8, "{read} of {stored}");
+        assert!(!bucket.is_serial.load(Ordering::Relaxed), "each request waits for the one before it");
         assert!(verify_backup(&node.repository, &full.id, &mut |_| ()).is_sound());
     }
+}
+
+#[test]
+#[cfg(feature = "planted")]
+fn a_restore_with_one_request_in_flight_is_caught() {
+    use rondo_storage::planted::{StorageBug, plant};
+    let (mut node, bucket) = DistantBucket::with_node(&keyring(), Duration::from_millis(10));
+    let full = node.back_up(&[]);
+    plant(Some(StorageBug::SerialDownloads));
+    bucket.download(4, || drop(node.read(&full.id)));
+    plant(None);
+    assert!(bucket.is_serial.load(Ordering::Relaxed));
 }
 
 #[test]

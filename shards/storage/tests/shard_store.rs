@@ -264,3 +264,13 @@ fn only_deletes_make_an_early_checkpoint_due_and_never_beside_another_one() {
     store.checkpointed(frozen.last_lsn());
     assert!(store.flush_deletes() && store.checkpoint_due());
 }
+
+#[test]
+#[cfg(feature = "planted")]
+fn an_idle_shard_that_keeps_its_deletes_is_caught() {
+    use rondo_storage::planted::{StorageBug, plant};
+    plant(Some(StorageBug::IdleShardKeepsDeletes));
+    let checked = std::panic::catch_unwind(only_deletes_make_an_early_checkpoint_due_and_never_beside_another_one);
+    plant(None);
+    assert!(checked.is_err());
+}

@@ -6,6 +6,7 @@
 
 use super::bucket::Bucket;
 use crate::limits::{BACKUP_READERS, BUCKET_CHUNK_BYTES_MAX, BUCKET_CHUNK_BYTES_MIN, BUCKET_WINDOW_CHUNKS};
+use crate::planted::{StorageBug, is_planted};
 use bytes::Bytes;
 use core::ops::Range;
 use core::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,6 +21,7 @@ pub(super) struct Downloaders {
     bucket: Arc<dyn Bucket>,
     queue: (Sender<Download>, Receiver<Download>),
     threads: AtomicUsize,
+    threads_max: usize,
 }
 
 #[derive(Debug)]
@@ -59,12 +61,19 @@ struct Chunk {
 
 impl Downloaders {
     pub(super) fn new(bucket: &Arc<dyn Bucket>) -> Arc<Downloaders> {
+        let threads_max = if is_planted(StorageBug::SerialDownloads) { 1 } else { BACKUP_READERS };
         // The windows bound the queue.
-        Arc::new(Downloaders { bucket: bucket.clone(), queue: flume::unbounded(), threads: AtomicUsize::new(0) })
+        Arc::new(Downloaders {
+            bucket: bucket.clone(),
+            queue: flume::unbounded(),
+            threads: AtomicUsize::new(0),
+            threads_max,
+        })
     }
 
     fn request(&self, name: &str, range: Range<u64>) -> io::Result<Chunk> {
-        if self.threads.load(Ordering::Relaxed) < BACKUP_READERS {
+        let add_one = |threads| (threads < self.threads_max).then_some(threads + 1);
+        if self.threads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_one).is_ok() {
             let (bucket, queue) = (self.bucket.clone(), self.queue.1.clone());
             let serve = move || {
                 for Download { name, range, reply } in queue.iter().filter(|wanted| !wanted.reply.is_disconnected()) {
@@ -72,8 +81,9 @@ impl Downloaders {
                     let _ = reply.send(bucket.read(&name, range).map(|(bytes, _)| bytes));
                 }
             };
-            std::thread::Builder::new().name("backup-download".to_owned()).spawn(serve)?;
-            self.threads.fetch_add(1, Ordering::Relaxed);
+            std::thread::Builder::new().name("backup-download".to_owned()).spawn(serve).inspect_err(|_| {
+                self.threads.fetch_sub(1, Ordering::Relaxed);
+            })?;
         }
         let (sender, reply) = flume::bounded(1);
         let download = Download { name: name.to_owned(), range: range.clone(), reply: sender };

@@ -7,6 +7,7 @@
 use super::ShardStore;
 use crate::limits::SEGMENT_BYTES;
 use crate::memtable::{FrozenMemtable, Memtable};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ impl ShardStore {
     /// Makes a checkpoint due if the memtable holds deletes. Returns false and does nothing while a checkpoint is in
     /// progress, because writes are refused while a second one is due.
     pub fn flush_deletes(&mut self) -> bool {
-        if !self.frozen.is_owed() && self.frozen_upto < self.active.last_delete {
+        let has_deletes = self.frozen_upto < self.active.last_delete && !is_planted(StorageBug::IdleShardKeepsDeletes);
+        if !self.frozen.is_owed() && has_deletes {
             self.want_checkpoint();
         }
         !self.frozen.is_owed()

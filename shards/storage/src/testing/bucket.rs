@@ -17,6 +17,8 @@ pub struct MemoryBucket(Mutex<State>);
 struct State {
     objects: BTreeMap<String, Bytes>,
     writes_left: Option<usize>,
+    /// True if only the first write after those fails.
+    fails_once: bool,
 }
 
 struct Upload {
@@ -32,15 +34,23 @@ impl MemoryBucket {
         self.state().writes_left = writes;
     }
 
+    /// Lets the next `writes` writes succeed, and makes only the one after them fail.
+    pub fn fail_one_write(&self, writes: usize) {
+        let mut state = self.state();
+        (state.writes_left, state.fails_once) = (Some(writes), true);
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn count_write(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state();
-        if let Some(left) = &mut state.writes_left {
-            *left = left.checked_sub(1).ok_or_else(|| io::Error::other("the bucket is unreachable"))?;
+        if state.writes_left == Some(0) {
+            state.writes_left = (!core::mem::take(&mut state.fails_once)).then_some(0);
+            return Err(io::Error::other("the bucket is unreachable"));
         }
+        state.writes_left = state.writes_left.map(|left| left - 1);
         Ok(state)
     }
 }
