@@ -21,11 +21,8 @@ impl CataloguedStore {
         }
         match self.before_change(ranges) {
             Ok(()) => {
-                let (change, task) = (Arc::clone(&self.catalogue), begin(&mut *self.store));
-                Box::new(move || {
-                    let _change = change;
-                    task()
-                })
+                let (catalogue, ranges, task) = (Arc::clone(&self.catalogue), ranges.to_vec(), begin(&mut *self.store));
+                Box::new(move || task().inspect_err(|_| catalogue.write(|writer| writer.note_failed_change(&ranges))))
             }
             Err(error) => Box::new(move || Err(error)),
         }
@@ -89,8 +86,11 @@ impl SortedStore for CataloguedStore {
     }
 
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
-        self.before_change(&ranges_of(deletes))?;
-        self.store.write_deletes(deletes)
+        let ranges = ranges_of(deletes);
+        self.before_change(&ranges)?;
+        self.store
+            .write_deletes(deletes)
+            .inspect_err(|_| self.catalogue.write(|writer| writer.note_failed_change(&ranges)))
     }
 
     fn filter(&self) -> KeyFilter {

@@ -23,6 +23,12 @@ impl TokenRanges {
         }
     }
 
+    pub(super) fn union(&self, other: &TokenRanges) -> TokenRanges {
+        let mut both = self.clone();
+        other.0.iter().for_each(|range| both.add(*range));
+        both
+    }
+
     pub(super) fn remove(&mut self, (first, last): (u128, u128)) {
         let rest = |&(from, to): &(u128, u128)| {
             let before = (from < first).then(|| (from, to.min(first - 1)));
