@@ -12,7 +12,7 @@ use rondo_protocol::limits::{CONNECTION_IN_FLIGHT_MAX, REQUEST_TIMEOUT_MAX};
 
 use crate::pacing::Arrivals;
 use crate::slo::{Slo, parse_duration};
-use crate::workload::{KeyChoice, Mix, ValueSizes, WorkloadFile};
+use crate::workload::{KeyChoice, Mix, ValueKind, ValueSizes, WorkloadFile};
 
 /// Generates load on a rondo cluster, measures it, and checks the objectives.
 ///
@@ -170,6 +170,9 @@ pub(crate) struct ValueArguments {
     /// values below 24 bytes are too short for a checksum header and cannot be verified [default: 1024]
     #[arg(short = 's', long, value_name = "BYTES")]
     pub(crate) value_size: Option<ValueSizes>,
+    /// Content of the values; those below 90 bytes are always random [default: random]
+    #[arg(long = "values", value_name = "KIND")]
+    pub(crate) kind: Option<ValueKind>,
     /// TTL of the values; an expired key counts as missing [default: the keyspace's]
     #[arg(long, value_name = "TIME", value_parser = parse_ttl, conflicts_with_all = ["record", "target"])]
     pub(crate) ttl: Option<Duration>,

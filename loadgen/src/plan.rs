@@ -188,5 +188,6 @@ fn workload_of(common: &CommonArguments, values: Option<&ValueArguments>) -> Wor
     let mut workload = common.workload.clone().unwrap_or_default();
     workload.keys = common.keys.unwrap_or(workload.keys);
     workload.value_size = values.and_then(|values| values.value_size).unwrap_or(workload.value_size);
+    workload.values = values.and_then(|values| values.kind).unwrap_or(workload.values);
     workload
 }

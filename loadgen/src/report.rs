@@ -14,6 +14,7 @@ use crate::tally::{Kind, MISSES, Tally};
 use crate::timeline::{Second, Timeline};
 use crate::value::Wrong;
 use crate::watch::Result;
+use crate::workload::ValueKind;
 pub(crate) use json::{add_circumstances, as_json};
 
 /// The reported latency percentiles.
@@ -151,7 +152,8 @@ fn title(plan: &Plan, result: &Result) -> String {
         Work::Load => format!("load: {keys} keys"),
         Work::Verify { keys, .. } => format!("verify: {} keys", keys.len()),
     };
-    let values = plan.values.as_ref().map_or(String::new(), |_| format!(", values of {}", workload.value_size));
+    let kind = if workload.values == ValueKind::Json { "JSON " } else { "" };
+    let values = plan.values.as_ref().map_or(String::new(), |_| format!(", {kind}values of {}", workload.value_size));
     let how = if plan.is_interrupted() { "interrupted after" } else { "in" };
     format!("{what}{values}, {how} {:.2?}", result.took)
 }

@@ -2,14 +2,17 @@
 //!
 //! A value starts with three little-endian `u64` fields: the XXH3-64 checksum of the rest of the value, the key index,
 //! and the write's sequence number. Filler bytes follow. They are pseudo-random, so that no layer can compress them.
-//! They are derived from the key and the sequence number, so that a value can be generated again.
+//! They are derived from the key and the sequence number, so that a value can be generated again. Values that
+//! compress have another form: see [`json`].
+
+mod json;
 
 use rand::RngExt;
 use twox_hash::XxHash3_64;
 
 use crate::limits::STAMP_BYTES;
 use crate::random;
-use crate::workload::ValueSizes;
+use crate::workload::{ValueKind, ValueSizes};
 
 /// The header of a value, which identifies its write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,10 +53,15 @@ impl Wrong {
 }
 
 /// Generates the value for one write, identified by the key index and sequence number in `stamp`. Its size is drawn
-/// from `sizes`. A value too short for the verification header holds only random bytes.
-pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes) -> Vec<u8> {
+/// from `sizes`. A value too short for the verification header holds only random bytes, and one too short for a JSON
+/// document is of the random kind.
+pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes, kind: ValueKind) -> Vec<u8> {
     let mut random = random::stream(stamp.key_index, stamp.sequence);
-    let mut value = vec![0; sizes.draw(&mut random)];
+    let bytes = sizes.draw(&mut random);
+    if kind == ValueKind::Json && json::BYTES_MIN <= bytes {
+        return json::document(stamp, bytes, &mut random);
+    }
+    let mut value = vec![0; bytes];
     random.fill(&mut value[..]);
     if let Some((checksum, rest)) = value.split_at_mut_checked(8)
         && rest.len() >= STAMP_BYTES - 8
@@ -70,10 +78,13 @@ pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes) -> Vec<u8> {
 pub(crate) fn read_value(value: &[u8], key_index: u64) -> Result<Option<Stamp>, Wrong> {
     let Some(stamp) = value.first_chunk::<STAMP_BYTES>() else { return Ok(None) };
     let (numbers, _) = stamp.as_chunks::<8>();
-    if XxHash3_64::oneshot(&value[8..]) != u64::from_le_bytes(numbers[0]) {
-        return Err(if was_stamped(value, key_index) { Wrong::Damaged } else { Wrong::Overwritten });
-    }
-    let stamp = Stamp { key_index: u64::from_le_bytes(numbers[1]), sequence: u64::from_le_bytes(numbers[2]) };
+    let stamp = match json::read(value) {
+        Some(stamp) => stamp?,
+        None if XxHash3_64::oneshot(&value[8..]) == u64::from_le_bytes(numbers[0]) => {
+            Stamp { key_index: u64::from_le_bytes(numbers[1]), sequence: u64::from_le_bytes(numbers[2]) }
+        }
+        None => return Err(if was_stamped(value, key_index) { Wrong::Damaged } else { Wrong::Overwritten }),
+    };
     if stamp.key_index == key_index { Ok(Some(stamp)) } else { Err(Wrong::OfOtherKey) }
 }
 
@@ -99,7 +110,31 @@ mod tests {
     const STAMP: Stamp = Stamp { key_index: 7, sequence: 9 };
 
     fn value(bytes: usize) -> Vec<u8> {
-        value_of(STAMP, &ValueSizes::Fixed(bytes))
+        value_of(STAMP, &ValueSizes::Fixed(bytes), ValueKind::Random)
+    }
+
+    fn document(bytes: usize) -> Vec<u8> {
+        value_of(STAMP, &ValueSizes::Fixed(bytes), ValueKind::Json)
+    }
+
+    #[test]
+    fn a_document_of_any_size_is_json_and_tells_its_stamp() {
+        for bytes in (STAMP_BYTES..1200).chain([100_000]) {
+            let value = document(bytes);
+            assert_eq!((value.len(), read_value(&value, 7)), (bytes, Ok(Some(STAMP))));
+            let is_json = serde_json::from_slice::<serde_json::Value>(&value).is_ok();
+            assert_eq!(is_json, json::BYTES_MIN <= bytes, "{}", value.escape_ascii());
+        }
+        assert_eq!(read_value(&document(1000), 8), Err(Wrong::OfOtherKey));
+    }
+
+    #[test]
+    fn one_flipped_bit_in_a_document_is_seen() {
+        for at in 0..300 {
+            let mut bytes = document(300);
+            bytes[at] ^= 4;
+            assert_eq!(read_value(&bytes, 7), Err(Wrong::Damaged), "at {at}");
+        }
     }
 
     #[test]

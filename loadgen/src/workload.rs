@@ -5,6 +5,6 @@ mod key_choice;
 mod value_sizes;
 mod ycsb;
 
-pub(crate) use file::{Mix, WorkloadFile};
+pub(crate) use file::{Mix, ValueKind, WorkloadFile};
 pub(crate) use key_choice::{KeyChoice, KeyDistribution};
 pub(crate) use value_sizes::ValueSizes;

@@ -40,7 +40,8 @@ impl Worker {
             .context(self.seen.get(&sequence).cloned().map_or_else(Context::default, Context::from_bytes))
             .timeout(Duration::from_nanos(left.min(self.plan.nanos.timeout)));
         let key = keys::name(&self.plan.common.prefix, operation.stamp.key_index);
-        let value = is_writing.then(|| value_of(operation.stamp, &self.plan.workload.value_size).into());
+        let value = is_writing
+            .then(|| value_of(operation.stamp, &self.plan.workload.value_size, self.plan.workload.values).into());
         self.calls.push(Call { sequence, key, value, options });
         self.called.insert(sequence, operation);
     }

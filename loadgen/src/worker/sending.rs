@@ -101,7 +101,7 @@ impl Worker {
 
     fn write_request(&self, operation: &Operation, key: ObjectKey, options: RequestOptions) -> DataRequest {
         let context = self.seen.get(&operation.stamp.sequence).cloned().unwrap_or_default();
-        let value = value_of(operation.stamp, &self.plan.workload.value_size).into();
+        let value = value_of(operation.stamp, &self.plan.workload.value_size, self.plan.workload.values).into();
         let Some(client) = self.changer else { return DataRequest::Put { key, options, context, value } };
         let (number, since) = (operation.stamp.sequence, self.routing.epoch());
         let (condition, action) = (Condition::Always, Action::Put(value));

@@ -33,7 +33,18 @@ pub(crate) struct WorkloadFile {
     pub(crate) distribution: KeyChoice,
     #[serde(deserialize_with = "from_text")]
     pub(crate) value_size: ValueSizes,
+    pub(crate) values: ValueKind,
     pub(crate) operations: Mix,
+}
+
+/// The content of the values that are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum ValueKind {
+    /// Random bytes, which do not compress
+    Random,
+    /// JSON records of a shop, which compress
+    Json,
 }
 
 /// The fraction of the workload that each kind of operation makes up. The fractions add up to 1.
@@ -60,6 +71,7 @@ impl Default for WorkloadFile {
             keys: NonZeroU64::new(100_000).expect("not 0"),
             distribution: KeyChoice::Uniform,
             value_size: ValueSizes::Fixed(1024),
+            values: ValueKind::Random,
             operations: Mix::of_reads(0.9),
         }
     }
@@ -175,6 +187,7 @@ mod tests {
         check("[operations]\nget = 0.5\nput = 0.4", "add up to 0.9");
         check("[operations]\nget = 1.5\nput = -0.5", "from 0 to 1");
         check("[operations]\nscan = 1.0", "unknown field `scan`");
+        check("values = \"xml\"", "expected `random` or `json`");
         check("keys = ", "line 1");
     }
 
