@@ -93,6 +93,8 @@ impl Reactor {
             self.watch.set_in_flight(self.unanswered());
         }
         if self.driver.phase() == ShardPhase::Stopping {
+            // Each tick, because a connection may have had a request in progress at the tick before.
+            self.clients.end_idle(now);
             self.log_notify.notify();
         }
         if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.ticks.last_part {
@@ -140,10 +142,7 @@ impl Reactor {
         match ordered {
             ShardPhase::Serving => {}
             ShardPhase::Draining => self.driver.drain(),
-            ShardPhase::Stopping => {
-                self.driver.stop();
-                self.clients.end_idle(self.now.instant);
-            }
+            ShardPhase::Stopping => self.driver.stop(),
         }
         self.report();
         self.watch.set_draining();
