@@ -19,6 +19,8 @@ tests:
       - { series: 'rondo_request_latency_seconds_count{job="rondo", instance="n1", operation="get"}', values: "0+100000x600" }
       - { series: 'rondo_request_latency_seconds_bucket{job="rondo", instance="n1", operation="get", le="0.01"}', values: "0+99900x600" }
       - { series: 'rondo_vnodes_below_quorum{job="rondo", instance="n1"}', values: "0x600" }
+      - { series: 'rondo_cover_misses_total{job="rondo", instance="n1", shard="0"}', values: "0x600" }
+      - { series: 'rondo_repair_cursor_misses_total{job="rondo", instance="n1", shard="0"}', values: "0x600" }
       - { series: 'rondo_shard_silence_seconds{job="rondo", instance="n1", shard="0"}', values: "0.01x100 0.4 0.01x500" }
       - { series: 'rondo_in_sync{job="rondo", instance="n1"}', values: "1x100 0x60 1x440" } # 15 minutes to catch up
       - { series: 'rondo_wounds{job="rondo", instance="n1", shard="0"}', values: "0x600" }
@@ -159,6 +161,16 @@ tests:
     promql_expr_test:
       - { expr: *all, eval_time: 30s, exp_samples: [] }
       - { expr: *all, eval_time: 2m, exp_samples: [{ labels: '{alertname="RondoDiskRefusesWrites"}', value: 3 }] }
+
+  - name: a checked answer and a comparison find a wrong cursor
+    interval: 1m
+    input_series:
+      - { series: 'rondo_cover_misses_total{instance="n1", shard="0"}', values: "0x10 1x100" }
+      - { series: 'rondo_repair_cursor_misses_total{instance="n2", shard="1"}', values: "0x10 3x100" }
+    promql_expr_test:
+      - { expr: *all, eval_time: 9m, exp_samples: [] }
+      - { expr: *all, eval_time: 15m, exp_samples: [{ labels: '{alertname="RondoCursorWrong"}', value: 2 }] }
+      - { expr: *all, eval_time: 80m, exp_samples: [] }
 
   - name: a clock is behind
     interval: 15s

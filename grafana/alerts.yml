@@ -182,6 +182,16 @@ groups:
           description: "Two scheduled backups in a row failed or were incomplete. rondo backup schedule shows why."
           runbook: docs/alerts.md#backups-are-overdue
 
+      - alert: RondoCursorWrong
+        expr: >-
+          sum without (shard) (increase(rondo_cover_misses_total[1h])) > 0
+          or sum without (shard) (increase(rondo_repair_cursor_misses_total[1h])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }}: a repair cursor was wrong"
+          description: "The node lacked a write that its cursor covered, so a quorum get may have been stale."
+          runbook: docs/alerts.md#a-cursor-was-wrong
+
       # Catch-all for problems without an alert of their own, including those that later versions add.
       - alert: RondoTrouble
         expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|shard-silent|stopping"} == 1

@@ -6,6 +6,7 @@
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
+use rondo_storage::CompressedBytes;
 use rondo_storage::catalogue::KeyspaceCount;
 
 use crate::admin_api::keyspaces::KeyspaceSize;
@@ -15,6 +16,13 @@ pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceC
     let counts =
         status.shards.iter().filter_map(|shard| shard.report.catalogue.keyspaces.get(keyspace.name.as_bytes()));
     counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and)
+}
+
+/// Sums the objects of `keyspace` in this node's runs, before and after compression. Zero if it is not compressed.
+pub(crate) fn compressed_here(status: &NodeStatus, keyspace: &Keyspace) -> CompressedBytes {
+    let sizes =
+        status.shards.iter().filter_map(|shard| shard.report.catalogue.compressed.get(keyspace.name.as_bytes()));
+    sizes.copied().fold(CompressedBytes::default(), CompressedBytes::and)
 }
 
 /// Returns the cluster-wide key count and size of each keyspace, counting each key once regardless of replication.
@@ -40,6 +48,7 @@ pub(crate) fn keyspace_sizes(status: &NodeStatus) -> Vec<KeyspaceSize> {
             bytes: size.map(|size| size.bytes),
             is_estimate: size.is_none_or(|size| size.is_estimate || view.next.is_some()),
             lacks_keys: Some(troubles.contains(Trouble::DataLost) && view.copies_of(keyspace) == 1),
+            compression_ratio: compressed_here(status, keyspace).ratio().map(|ratio| (ratio * 100.0).round() / 100.0),
         }
     };
     view.keyspaces.iter().map(keyspace_size).collect()

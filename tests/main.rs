@@ -13,6 +13,7 @@ mod client_cache;
 mod client_examples;
 mod clients_page;
 mod cluster;
+mod compression;
 mod config;
 mod credentials;
 mod crowds;

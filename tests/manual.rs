@@ -120,6 +120,7 @@ fn a_cluster_is_secured_and_its_members_are_changed() {
         "rondo delete lock --keyspace registers --if-version CONTEXT",
         "rondo user set NAME …",
         "rondo keyspace create NAME --policy …",
+        "rondo keyspace alter carts --compression zstd",
         "rondo keys KEYSPACE",
         "rondo hotkeys",
         "rondo scrub",

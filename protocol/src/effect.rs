@@ -67,7 +67,8 @@ pub enum Effect {
     /// repair has copied in bulk bypass the log, and are never included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
     /// Write these objects directly to the sorted store (SSTables), bypassing the log. Objects already stored there are
-    /// not overwritten. Answered by [`crate::Event::Ingested`]. Only one ingestion runs at a time.
+    /// not overwritten. Answered by [`crate::Event::Ingested`]. Only one ingestion runs at a time. It must not
+    /// begin before the records that precede it in the log are durable, because one of them bounds its timestamps.
     Ingest {
         /// The objects to ingest, in any order.
         objects: Vec<KeyedObject>,
@@ -77,6 +78,8 @@ pub enum Effect {
     Import {
         /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
+        /// The clock bound in the log. Later records are left out, because no restart may find an object above it.
+        time_max: Hlc,
     },
     /// Delete these token ranges from the sorted store (SSTables). Nothing is deleted if the store already holds a
     /// write that is newer than log position `upto`. Answered like [`Effect::Ingest`].

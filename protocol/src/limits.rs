@@ -357,6 +357,8 @@ pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
 /// only what the other replica has written since the previous one. After a restart, repair therefore has to revisit at
 /// most one interval of earlier writes.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
+/// One in so many gets that send a repair cursor has a covered answer checked against the replica's object.
+pub const COVERS_PER_CHECK: usize = 100;
 /// The number of restarts across which a shard's log positions stay valid for incremental repair. Other replicas
 /// remember such a position as the cursor from which to continue. A replica with an older cursor must do a full
 /// comparison.

@@ -225,6 +225,18 @@ pub enum Planted {
     SelfSignedRefused,
     /// Planted bug: a client accepts every self-signed certificate that is marked as a CA.
     SelfSignedTrusted,
+    /// Planted bug: a get sends a cursor that is later than the load of its own copy.
+    CursorTakenAtHedge,
+    /// Planted bug: a covered answer counts although the coordinator's own copy does not.
+    CoverCountsWithoutOwnCopy,
+    /// Planted bug: a replica answers that a cursor covers a key without checking that the cursor is valid.
+    CoverIgnoresLineage,
+    /// Planted bug: a replica overwrites a cold key without a look-up, however old the new version is.
+    FloorIgnored,
+    /// Planted bug: the floor for overwrites stays below the objects of a fill.
+    FloorForgetsFill,
+    /// Planted bug: the floor for overwrites is 0 after a start.
+    FloorForgetsRestart,
 }
 
 #[cfg(feature = "planted")]

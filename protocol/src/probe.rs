@@ -45,6 +45,11 @@ probes! {
     MergeOvertaken,
     MergeWaitsForMissingRun,
     MergeLacksSpace,
+    DictionaryTrained,
+    /// A merge compresses a record again, because its dictionary is rare or outdated.
+    DictionaryRetired,
+    /// A get asks a replica again without a cursor, because the local copy is late or has failed.
+    CoverWithdrawn,
 }
 
 #[cfg(feature = "planted")]

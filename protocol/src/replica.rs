@@ -23,7 +23,7 @@ use crate::node::PeerShard;
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::RegisterRecord;
-use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::ring::{ObjectKey, ReplicaGroup, VNode};
 use crate::ticket::{Lsn, Ticket};
 use crate::view::ConflictPolicy;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
@@ -62,16 +62,21 @@ pub(crate) struct ServeFetch {
     digest_only: bool,
     /// The loaded object, held back until its log record is durable.
     found: Option<EncodedObject>,
+    /// Set if the coordinator checks a covered answer: the key's virtual node, and the end of the log at the time of
+    /// the request. The cursor covers the loaded object unless that virtual node has been written since.
+    covered_at: Option<(VNode, Lsn)>,
 }
 
+/// Loads an object for a peer. `is_covered` is true if the peer's cursor covers the key, and the peer checks that.
 pub(crate) fn fetch(
     question: PeerRequest,
     key: &ObjectKey,
-    digest_only: bool,
+    (digest_only, is_covered): (bool, bool),
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let serve = ServeFetch { question, digest_only, found: None };
+    let covered_at = is_covered.then(|| (cx.state.view.ring.vnode(key.token()), cx.state.durability.appended()));
+    let serve = ServeFetch { question, digest_only, found: None, covered_at };
     if !operations.has_room() || question.epoch < cx.state.view.epoch {
         return serve.answer(FetchAnswer::Refused(Refusal::Busy), cx);
     }
@@ -105,7 +110,9 @@ impl ServeFetch {
 
     /// Answers the fetch with the object or its digest, once the object is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
+        let is_covered = self.covered_at.is_some_and(|(vnode, lsn)| !cx.state.repair.history.has_changed(vnode, lsn));
         let answer = match self.found.take() {
+            Some(object) if is_covered => FetchAnswer::Checked(object),
             Some(object) if self.digest_only => FetchAnswer::Digest(object.digest()),
             Some(object) => FetchAnswer::Object(object),
             None => FetchAnswer::Nothing,

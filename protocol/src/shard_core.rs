@@ -9,13 +9,14 @@ use std::sync::Arc;
 use bytes::BytesMut;
 
 pub use crate::boot::Boot;
-use crate::causality::ActorId;
+use crate::causality::{ActorId, Hlc};
 use crate::coordinator;
 use crate::coordinator::clock_skew::ClockSkew;
 use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::durability::Durability;
 use crate::coordinator::flow::{self, Flow};
 use crate::coordinator::forward;
+pub use crate::coordinator::get::cover::CountedCover;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::key_inspection;
 use crate::coordinator::key_list;
@@ -43,7 +44,7 @@ use crate::repair::scheduler::Tally;
 use crate::repair::store_scan::PeerAsk;
 use crate::repair::{self, RepairState, Wounded, hints, order, pull, read_repair, store_scan, wounds};
 use crate::replica::{self, PeerRequest};
-use crate::ring::{Token, TokenRange, VNode, VNodeBits, shard_of};
+use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits, shard_of};
 use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
@@ -84,6 +85,7 @@ impl ShardCore {
             watches: Watches::new(boot.salt),
             write_backs: Vec::new(),
             hot_keys: HotKeys::new(boot.salt),
+            counted_covers: None,
             stats: Stats::default(),
             is_overloaded: false,
             is_stopping: false,
@@ -274,6 +276,21 @@ impl ShardCore {
     pub fn limit_tails(&mut self, writes: usize) {
         self.state.watches.limit_tail(writes);
         self.state.feeds.limit_tail(writes);
+    }
+
+    /// Returns the covered answers that have counted since the last call. The first call starts collecting them.
+    pub fn take_counted_covers(&mut self) -> Vec<CountedCover> {
+        self.state.counted_covers.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Advances the repair cursors for the replica group of `key` soon. A simulation is too short for the periodic pulls.
+    pub fn pull_early(&mut self, key: &ObjectKey, now: Instant) {
+        self.state.group(key).into_iter().for_each(|group| self.state.repair.rounds.pull_early(group, now));
+    }
+
+    /// A time that is not before any object that this shard has logged.
+    pub fn latest_time(&self) -> Hlc {
+        self.state.clock.last()
     }
 
     /// The keys that clients request most often.
@@ -483,8 +500,10 @@ fn deliver(
         PeerMessage::Replicate { ticket, key, object } => {
             replica::replicate(question(ticket), key, (object, known), operations, cx);
         }
-        PeerMessage::Fetch { ticket, key, digest_only } => {
-            replica::fetch(question(ticket), &key, digest_only, operations, cx);
+        // The driver answers a fetch whose cursor covers the key unless it is checked, and removes any other cursor.
+        PeerMessage::Fetch { ticket, key, digest_only, cover } => {
+            let is_covered = cover.is_some_and(|cover| cover.is_checked);
+            replica::fetch(question(ticket), &key, (digest_only, is_covered), operations, cx);
         }
         PeerMessage::Forward { ticket, request } => {
             coordinator::forwarded_request(question(ticket), *request, operations, cx);

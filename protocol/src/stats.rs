@@ -23,6 +23,15 @@ pub struct Stats {
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     pub read_mismatches: u64,
+    /// Reads that sent a repair cursor.
+    pub reads_with_cursor: u64,
+    /// Reads that counted a replica's answer that it has nothing after the cursor, which saved a device read.
+    pub reads_covered: u64,
+    /// Reads that compared such a replica's object with the local copy instead.
+    pub covers_checked: u64,
+    /// Those of `covers_checked` in which the replica had a version that the local copy lacked. Anything but 0 means a
+    /// bug or undetected corruption.
+    pub cover_misses: u64,
     /// Changed keys reported to watching clients in replies to `CHANGES` requests.
     pub watch_notifications: u64,
     /// Watch (`CHANGES`) requests that could not resume from the shard's buffer of recent writes, and so loaded all

@@ -9,7 +9,7 @@ use crate::node::NodeId;
 pub use crate::object::ConflictPolicy;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::Sweeps;
+use crate::topology::{CompressedKeyspace, Sweeps};
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind};
 use std::collections::BTreeSet;
@@ -78,6 +78,7 @@ pub struct ClusterView {
     pub dropped: Vec<String>,
     pub sweeps: Sweeps,
     pub access: Arc<Access>,
+    pub compressed: Vec<CompressedKeyspace>,
 }
 
 /// The replicas and fallback nodes for one replica group (the keys of a virtual node that share a replication factor).
@@ -110,8 +111,26 @@ impl ClusterView {
     /// Creates the view of the node `me`, with no ring change in progress, no lost members, no dropped keyspaces and no
     /// users.
     pub fn new(epoch: u64, cluster_id: u64, me: NodeId, ring: Ring, keyspaces: Vec<Keyspace>) -> ClusterView {
-        let (written_off, dropped, sweeps, access) = Default::default();
-        ClusterView { epoch, cluster_id, me, ring, next: None, keyspaces, written_off, dropped, sweeps, access }
+        let (written_off, dropped, sweeps, access, compressed) = Default::default();
+        ClusterView {
+            epoch,
+            cluster_id,
+            me,
+            ring,
+            next: None,
+            keyspaces,
+            written_off,
+            dropped,
+            sweeps,
+            access,
+            compressed,
+        }
+    }
+
+    /// True if the ring has `node` and this node in different racks.
+    pub fn is_in_other_rack(&self, node: NodeId) -> bool {
+        let rack_of = |node| self.ring.node(node).map(|node| &node.rack);
+        rack_of(node).zip(rack_of(self.me)).is_some_and(|(other, own)| other != own)
     }
 
     /// The number of replicas that a keyspace has at present: N, or fewer if the ring has fewer nodes.
@@ -163,10 +182,25 @@ impl ClusterView {
         self.copies().any(|copies| copies == group.copies)
     }
 
+    /// The `nodes` of each placement in `vnode`.
+    #[inline]
+    pub(crate) fn nodes_of(&self, vnode: VNode) -> &[NodeId] {
+        self.next.as_ref().map_or_else(|| self.ring.preference_list(vnode), |next| next.nodes(vnode))
+    }
+
     #[inline]
     pub fn placement(&self, group: ReplicaGroup) -> Placement<'_> {
         let present = self.ring.preference_list(group.vnode);
         let ring = ReplicaSet::first(group.copies.ring.min(present.len() as u8));
+        match self.next.is_none() && self.written_off.is_empty() {
+            true => Placement { nodes: present, ring, next: ring },
+            false => self.unusual_placement(group, present, ring),
+        }
+    }
+
+    /// The placement during a ring change or with members that were written off. `ring` is the usual set in `present`.
+    #[inline(never)]
+    fn unusual_placement<'a>(&'a self, group: ReplicaGroup, present: &'a [NodeId], ring: ReplicaSet) -> Placement<'a> {
         let Some(next) = &self.next else {
             let ring = self.left_of(present, ring);
             return Placement { nodes: present, ring, next: ring };

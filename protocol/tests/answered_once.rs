@@ -152,7 +152,7 @@ impl World {
             PeerMessage::Replicate { ticket, .. } => {
                 PeerMessage::Replicated { ticket, outcome: if kind == 0 { Err(refusal) } else { Ok(()) } }
             }
-            PeerMessage::Fetch { ticket, key, digest_only } => {
+            PeerMessage::Fetch { ticket, key, digest_only, .. } => {
                 let answer = match (kind, held(&key)) {
                     (0, _) => FetchAnswer::Refused(refusal),
                     (1, _) | (_, None) => FetchAnswer::Nothing,

@@ -58,6 +58,8 @@ pub struct NodeConfig {
     pub may_raise_vnode_bits: bool,
     /// The keyspaces of a newly founded cluster.
     pub keyspaces: Vec<Keyspace>,
+    /// The names of those among them that are compressed, sorted.
+    pub compressed: Vec<String>,
     /// The number of shards. Each has its own executor, virtual nodes, log and store.
     pub shards: NonZeroU16,
     /// The CPU cores to pin the shards to: the i-th shard to the i-th core, wrapping around if there are fewer cores

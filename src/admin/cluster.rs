@@ -17,6 +17,7 @@ use axum::response::Response;
 use rondo_protocol::topology::{Availability, Goal, Topology, TopologyChange, Undecided};
 use rondo_shards::{Node, NodeStatus, PeerStatus};
 
+use super::compression::CompressionChange;
 use super::replicas::Answering;
 use super::status::sweeps;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
@@ -24,7 +25,9 @@ use crate::admin_api::cluster::{
     ABORT, ADVISE, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance, MovePlan,
     REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,
 };
-use crate::admin_api::keyspaces::{ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace};
+use crate::admin_api::keyspaces::{
+    ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
+};
 use crate::config::keyspaces::policy_word;
 use crate::keyspace_sizes::keyspace_sizes;
 use keyspaces::{keyspace_of, keyspace_settings};
@@ -94,8 +97,10 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
         ClusterOrder::CreateKeyspace(order) => {
             let keyspace = keyspace_of(&order, None)?;
             let (policy, users) = (Some(policy_word(keyspace.policy).to_owned()), users_of(&order.name));
+            let compression = CompressionChange::ordered(node, &topology, (&order.name, order.compression.as_deref()))?;
             let CommittedChange { epoch, can_lose } =
                 commit_change(node, &topology, TopologyChange::CreateKeyspace(keyspace))?;
+            let epoch = compression.map_or(Ok(epoch), |change| change.commit(node))?;
             CREATE_KEYSPACE.respond(&CreatedKeyspace { epoch, can_lose, policy, users })
         }
         ClusterOrder::DropKeyspace { name } => {
@@ -104,18 +109,24 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
                 commit_change(node, &topology, TopologyChange::DropKeyspace { name })?;
             DROP_KEYSPACE.respond(&DroppedKeyspace { epoch, can_lose, users })
         }
-        ClusterOrder::AlterKeyspace(order) => {
-            let known = topology.keyspace(&order.name);
-            let wanted = keyspace_of(&order, known.as_ref())?;
-            let change = TopologyChange::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
-            // Include the planned data moves in the response, because a new replication factor changes the ring. Other
-            // keyspace settings do not.
-            let goal = topology.amended(&change).map_err(conflict)?.goal();
-            let plan = move_plan(&topology, &goal, &node.status())?;
-            let CommittedChange { epoch, can_lose } = commit_change(node, &topology, change)?;
-            ALTER_KEYSPACE.respond(&MovePlan { epoch: Some(epoch), can_lose, ..plan })
-        }
+        ClusterOrder::AlterKeyspace(order) => ALTER_KEYSPACE.respond(&alter_keyspace(node, &topology, &order)?),
     })
+}
+
+fn alter_keyspace(node: &Node, topology: &Topology, order: &KeyspaceOrder) -> Result<MovePlan, Refusal> {
+    let known = topology.keyspace(&order.name);
+    let wanted = keyspace_of(order, known.as_ref())?;
+    let is_same = known.as_ref() == Some(&wanted);
+    let change = TopologyChange::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
+    // Include the planned data moves in the response, because a new replication factor changes the ring. Other keyspace
+    // settings do not.
+    let goal = topology.amended(&change).map_err(conflict)?.goal();
+    let plan = move_plan(topology, &goal, &node.status())?;
+    let compression = CompressionChange::ordered(node, topology, (&order.name, order.compression.as_deref()))?;
+    let can_lose = Some(tolerance_after(node, topology, &change)?);
+    let epoch = if is_same && compression.is_some() { topology.epoch } else { decide(node, change)? };
+    let epoch = compression.map_or(Ok(epoch), |change| change.commit(node))?;
+    Ok(MovePlan { epoch: Some(epoch), can_lose, ..plan })
 }
 
 /// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set.

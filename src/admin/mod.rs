@@ -9,6 +9,7 @@ mod authorities;
 mod backup_schedule;
 mod browse;
 mod cluster;
+mod compression;
 mod damage;
 mod founding;
 mod guard;

@@ -14,6 +14,7 @@ use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, is_authority};
 
 use super::cluster::decide;
+use super::compression::CompressionChange;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::config::keyspaces::is_keyspace_name;
@@ -31,7 +32,8 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> 
     let mut keyspaces = Vec::new();
     for keyspace in settings.keyspaces {
         let name = keyspace.name.clone();
-        keyspaces.extend(restore_keyspace(node, keyspace, order.replaces)?.then_some(name));
+        let is_compressed = settings.compressed.contains(&name);
+        keyspaces.extend(restore_keyspace(node, keyspace, is_compressed, order.replaces)?.then_some(name));
     }
     let topology = node.topology().ok_or_else(silent)?;
     let known = topology.access.clone();
@@ -48,19 +50,23 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> 
 /// Restores the settings of one keyspace. Returns true if the keyspace was created or altered. An existing keyspace
 /// with a different conflict policy is left unchanged. The restore checks separately whether the backup's keys are
 /// compatible with that policy.
-fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<bool, Refusal> {
+fn restore_keyspace(node: &Node, wanted: Keyspace, is_compressed: bool, replaces: bool) -> Result<bool, Refusal> {
     if !is_keyspace_name(&wanted.name) {
         let why = format!("{:?} is not a valid keyspace name; use the characters a-z 0-9 _ -", wanted.name);
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
-    let change = match node.topology().ok_or_else(silent)?.keyspace(&wanted.name) {
-        None => TopologyChange::CreateKeyspace(wanted),
-        Some(known) if replaces && known != wanted && known.policy == wanted.policy => {
-            TopologyChange::AlterKeyspace { known, wanted }
-        }
-        Some(_) => return Ok(false),
+    let topology = node.topology().ok_or_else(silent)?;
+    let known = topology.keyspace(&wanted.name);
+    if known.as_ref().is_some_and(|known| !replaces || known.policy != wanted.policy) {
+        return Ok(false);
+    }
+    let compression = CompressionChange::checked(node, &topology, &wanted.name, is_compressed)?;
+    let change = match known {
+        None => Some(TopologyChange::CreateKeyspace(wanted)),
+        Some(known) => (known != wanted).then_some(TopologyChange::AlterKeyspace { known, wanted }),
     };
-    decide(node, change).map(|_| true)
+    let altered = change.map(|change| decide(node, change)).transpose()?;
+    Ok(compression.map(|change| change.commit(node)).transpose()?.or(altered).is_some())
 }
 
 fn merged(known: &Access, restored: &Access, order: &RestoreOrder) -> Access {

@@ -40,6 +40,10 @@ pub(crate) struct KeyspaceOrder {
     /// Maximum time to live of a value: 30s, 12h, 90d or never [default: never]
     #[arg(long, value_name = "TIME")]
     pub(crate) ttl_max: Option<String>,
+    /// Compression of values on the disks: zstd or off; stored values follow in the background [default: off]
+    #[arg(long, value_name = "KIND")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) compression: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -76,6 +80,8 @@ pub(crate) struct KeyspaceSettings {
     pub(crate) quorum: String,
     pub(crate) ttl: String,
     pub(crate) ttl_max: String,
+    /// Since 0.3.0.
+    pub(crate) compression: Option<String>,
     /// The settings of a later version, which `rondo keyspace list --json` passes on.
     #[serde(flatten)]
     pub(crate) unknown: Map<String, Value>,
@@ -91,4 +97,6 @@ pub(crate) struct KeyspaceSize {
     pub(crate) is_estimate: bool,
     /// Since 0.3.0.
     pub(crate) lacks_keys: Option<bool>,
+    /// Since 0.3.0. Plain bytes for each stored byte on this node; `None` if it has no compressed data.
+    pub(crate) compression_ratio: Option<f64>,
 }

@@ -46,6 +46,7 @@ reused until every member has finished (`rondo keyspace list` shows this).";
 const ALTER_HELP: &str = "Examples:
   rondo keyspace alter carts --write all
   rondo keyspace alter carts --replicas 5
+  rondo keyspace alter carts --compression zstd
 
 Omitted settings are unchanged; the defaults above are those of `create`. Changing the number of replicas adds or
 removes copies while requests are served.";
@@ -55,6 +56,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     match command {
         KeyspaceCommand::List(target) => list(&target),
         KeyspaceCommand::Create(NodeOrder { order, target }) => {
+            check_knows_compression(&order, &target)?;
             let (name, refused) = (order.name.clone(), refused_to_redis_clients(&order));
             target.order(&CREATE_KEYSPACE, order, |out, answer| {
                 writeln!(out, "keyspace {name} created (epoch {})", answer.epoch)?;
@@ -65,6 +67,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             })
         }
         KeyspaceCommand::Alter(NodeOrder { order, target }) => {
+            check_knows_compression(&order, &target)?;
             let (name, replicas) = (order.name.clone(), order.replicas);
             target.order(&ALTER_KEYSPACE, order, |out, answer| {
                 writeln!(out, "{name} has changed (epoch {})", or_unknown(answer.epoch))?;
@@ -93,6 +96,16 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             })
         }
     }
+}
+
+/// Fails if the order sets the compression, and the node is too old for that. Such a node would ignore the setting.
+fn check_knows_compression(order: &KeyspaceOrder, target: &AdminTarget) -> Result<(), Failure> {
+    let is_unknown = |keyspace: &KeyspaceSettings| keyspace.compression.is_none();
+    if order.compression.is_some() && target.call(&CLUSTER, ())?.value.keyspaces.iter().any(is_unknown) {
+        let what = "nothing was changed: the node runs a version without compression; upgrade all members first";
+        return Err(Failure::new(Exit::Failed, what));
+    }
+    Ok(())
 }
 
 /// Returns a warning if Redis clients cannot fully use the new keyspace. That happens if its name maps to a Redis
@@ -150,22 +163,33 @@ fn keyspace_json((settings, size): SizedKeyspace<'_>) -> Value {
     keyspace["bytes"] = size.and_then(|size| size.bytes).into();
     keyspace["is_estimate"] = size.map(|size| size.is_estimate).into();
     keyspace["lacks_keys"] = size.and_then(|size| size.lacks_keys).into();
+    keyspace["compression_ratio"] = size.and_then(|size| size.compression_ratio).into();
     keyspace
 }
 
 fn keyspace_table(keyspaces: &[SizedKeyspace<'_>]) -> Table {
     let is_changing = keyspaces.iter().any(|(one, _)| one.replicas != one.replicas_then);
     let first = ["name", "policy", "replicas"].into_iter().chain(is_changing.then_some("replicas then"));
-    let mut table = Table::new(first.chain(["read", "write", "quorum", "ttl", "ttl max", "keys", "size"]));
+    let is_compressing = keyspaces.iter().any(|keyspace| compression_cell(*keyspace) != "off");
+    let rest = ["read", "write", "quorum", "ttl", "ttl max", "keys", "size"];
+    let mut table = Table::new(first.chain(rest).chain(is_compressing.then_some("compression")));
     for (one, size) in keyspaces {
         let mark = if size.is_some_and(|size| size.is_estimate) { "~" } else { "" };
         let keys = or_unknown(size.and_then(|size| size.keys).map(|keys| format!("{mark}{}", HumanCount(keys))));
         let bytes = or_unknown(size.and_then(|size| size.bytes).map(|bytes| format!("{mark}{}", HumanBytes(bytes))));
         let then = is_changing.then(|| one.replicas_then.to_string());
         let first = cells![one.name, one.policy, one.replicas].into_iter().chain(then);
-        table.add_row(first.chain(cells![one.read, one.write, one.quorum, one.ttl, one.ttl_max, keys, bytes]));
+        let rest = cells![one.read, one.write, one.quorum, one.ttl, one.ttl_max, keys, bytes];
+        table.add_row(first.chain(rest).chain(is_compressing.then(|| compression_cell((one, *size)))));
     }
     table
+}
+
+/// The setting, and the ratio if there is compressed data: `zstd, 3.1 x`.
+fn compression_cell((settings, size): SizedKeyspace<'_>) -> String {
+    let setting = settings.compression.as_deref().unwrap_or("off");
+    let ratio = size.and_then(|size| size.compression_ratio);
+    ratio.map_or_else(|| setting.to_owned(), |ratio| format!("{setting}, {ratio:.1} x"))
 }
 
 /// Prints what the keyspace's conflict policy means, because it cannot be changed later.

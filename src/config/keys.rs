@@ -76,6 +76,7 @@ pub(crate) struct KeyspaceKeys {
     pub(crate) quorum: Option<String>,
     pub(crate) ttl: Option<String>,
     pub(crate) ttl_max: Option<String>,
+    pub(crate) compression: Option<String>,
 }
 
 impl Default for Keys {

@@ -36,6 +36,20 @@ pub(super) fn resolve_keyspaces(said: &[KeyspaceKeys], problems: &mut Problems) 
     keyspaces
 }
 
+/// Returns the names of the declared keyspaces that are compressed, sorted.
+pub(super) fn resolve_compressed(said: &[KeyspaceKeys], problems: &mut Problems) -> Vec<String> {
+    let mut is_compressed = |(index, keys): &(usize, &KeyspaceKeys)| {
+        let Some(word) = &keys.compression else { return false };
+        let found =
+            parse_compression(word).map_err(|remedy| (format!("unknown compression {word:?}"), remedy.to_owned()));
+        problems.take(&format!("keyspace.{index}.compression"), found) == Some(true)
+    };
+    let mut names: Vec<String> =
+        said.iter().enumerate().filter(&mut is_compressed).map(|(_, keys)| keys.name.clone()).collect();
+    names.sort();
+    names
+}
+
 /// A keyspace with the default settings.
 pub(crate) fn with_defaults(name: &str) -> Keyspace {
     Keyspace {
@@ -120,8 +134,9 @@ fn resolve_level(what: &str, said: &Value, replicas: u8) -> Result<Level, Compla
     }
 }
 
-impl From<&Keyspace> for KeyspaceKeys {
-    fn from(keyspace: &Keyspace) -> KeyspaceKeys {
+impl KeyspaceKeys {
+    /// The table that declares `keyspace`.
+    pub(super) fn of(keyspace: &Keyspace, is_compressed: bool) -> KeyspaceKeys {
         KeyspaceKeys {
             name: keyspace.name.clone(),
             policy: Some(policy_word(keyspace.policy).to_owned()),
@@ -131,6 +146,7 @@ impl From<&Keyspace> for KeyspaceKeys {
             quorum: Some(quorum_word(keyspace.quorum).to_owned()),
             ttl: keyspace.ttl.map(|ttl| ttl_word(Some(ttl))),
             ttl_max: keyspace.ttl_max.map(|ttl| ttl_word(Some(ttl))),
+            compression: is_compressed.then(|| compression_word(true).to_owned()),
         }
     }
 }
@@ -176,6 +192,16 @@ pub(crate) fn parse_policy(word: &str) -> Option<ConflictPolicy> {
 /// Parses the name of a kind of quorum.
 pub(crate) fn parse_quorum(word: &str) -> Option<QuorumKind> {
     [QuorumKind::Strict, QuorumKind::Sloppy].into_iter().find(|kind| quorum_word(*kind) == word)
+}
+
+/// The name of a compression setting.
+pub(crate) fn compression_word(is_on: bool) -> &'static str {
+    if is_on { "zstd" } else { "off" }
+}
+
+/// Parses a compression setting, and returns whether it is on. The error is the remedy.
+pub(crate) fn parse_compression(word: &str) -> Result<bool, &'static str> {
+    [true, false].into_iter().find(|is_on| compression_word(*is_on) == word).ok_or("choose \"zstd\" or \"off\"")
 }
 
 /// True if `name` is a valid keyspace name.

@@ -24,7 +24,8 @@ use rondo_storage::{ClusterKeys, Identity};
 use super::Settings;
 use super::flags::ServeFlags;
 use super::keys::Keys;
-use super::keyspaces::resolve_keyspaces;
+use super::keys::KeyspaceKeys;
+use super::keyspaces::{resolve_compressed, resolve_keyspaces};
 use super::names::{ADDRESS_FORM, ListenAt, check_address, check_name, is_host_name, look_up_listener};
 use super::problem::Problems;
 use crate::jobs::ScrubSchedule;
@@ -93,6 +94,7 @@ pub(crate) fn resolve(
         admin_listen: None,
         cluster: keys.cluster.clone(),
         keyspaces: resolve_keyspaces(&keys.keyspace, &mut problems),
+        compressed: resolve_compressed(&keys.keyspace, &mut problems),
         join: keys.join.clone(),
         vnode_bits: keys.vnode_bits.and_then(|bits| VNodeBits::new(bits as u8)).unwrap_or(VNodeBits::DEFAULT),
         may_raise_vnode_bits: keys.vnode_bits.is_none(),
@@ -163,7 +165,7 @@ fn in_force(keys: Keys, node: &NodeConfig) -> Keys {
         data: Some(node.data.display().to_string()),
         shards: Some(node.shards.get().into()),
         cores: Some(node.cores.iter().map(|&core| core as i64).collect()),
-        keyspace: node.keyspaces.iter().map(Into::into).collect(),
+        keyspace: node.keyspaces.iter().map(|one| KeyspaceKeys::of(one, node.compressed.contains(&one.name))).collect(),
         ..keys
     }
 }

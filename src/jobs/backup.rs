@@ -248,9 +248,10 @@ fn look(
 /// Selects the cluster settings to save in the backup. A single-keyspace backup omits users and certificate
 /// authorities, because such a backup may be given to other people. It also omits the backup schedule.
 fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
-    let Topology { keyspaces, access, backups, .. } = topology;
+    let Topology { keyspaces, access, backups, compressed, .. } = topology;
     let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
-    ClusterSettings { keyspaces, access, schedule }
+    let compressed = compressed.into_iter().map(|keyspace| keyspace.name).collect();
+    ClusterSettings { keyspaces, access, schedule, compressed }
 }
 
 fn empty_part(start: &JobStart, parents: Option<&Chain>) -> ShardPart {

@@ -42,6 +42,8 @@ pub(crate) enum CallKind {
     /// Starts a job that removes expired backups. The request is a `PruneOrder`, and the response holds the job's ID in
     /// the field `job`.
     Prune = 7,
+    /// Proves that the called node's version can compress keyspaces. Request and response are empty JSON objects.
+    CheckCompression = 8,
 }
 
 /// The error of a failed call.
@@ -58,7 +60,7 @@ pub(crate) enum CallError {
 type Answered = Result<Value, (StatusCode, String)>;
 
 impl CallKind {
-    const ALL: [CallKind; 7] = [
+    const ALL: [CallKind; 8] = [
         CallKind::Backup,
         CallKind::ShowJob,
         CallKind::CancelJob,
@@ -66,6 +68,7 @@ impl CallKind {
         CallKind::CheckTarget,
         CallKind::BackupRecord,
         CallKind::Prune,
+        CallKind::CheckCompression,
     ];
 
     fn answer(self, question: &Value, jobs: &Jobs) -> Answered {
@@ -85,6 +88,7 @@ impl CallKind {
                 Ok(json!({ "record": jobs.backup_record.get(), "is_busy": jobs.is_backing_up(), "now": unix_millis() }))
             }
             CallKind::Prune => Ok(json!({ "job": jobs.prune(parse(question)?).map_err(refused)? })),
+            CallKind::CheckCompression => Ok(json!({})),
             CallKind::ShowJob => jobs.find(id).map(|job| json!(job.report())).ok_or_else(no_job),
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),
             CallKind::Keys => {
@@ -105,11 +109,27 @@ pub(crate) fn ask(
     kind: CallKind,
     questions: impl IntoIterator<Item = (NodeId, Value)>,
 ) -> Vec<Result<Value, CallError>> {
-    let call = |(to, question): (NodeId, Value)| {
-        lifecycle.with_node(|node| node.call(to, kind as u16, question.to_string().into(), CALL_WITHIN))
-    };
-    let calls: Vec<_> = questions.into_iter().map(call).collect();
-    let answer = |call: Option<flume::Receiver<_>>| {
+    answers(questions.into_iter().map(|question| lifecycle.with_node(|node| call(node, kind, question))).collect())
+}
+
+/// Like [`ask`], for a caller that holds the node.
+pub(crate) fn ask_from(
+    node: &Node,
+    kind: CallKind,
+    questions: impl IntoIterator<Item = (NodeId, Value)>,
+) -> Vec<Result<Value, CallError>> {
+    answers(questions.into_iter().map(|question| Some(call(node, kind, question))).collect())
+}
+
+type PendingCall = flume::Receiver<Result<CallAnswer, CallFailure>>;
+
+fn call(node: &Node, kind: CallKind, (to, question): (NodeId, Value)) -> PendingCall {
+    node.call(to, kind as u16, question.to_string().into(), CALL_WITHIN)
+}
+
+/// Waits for the answers. `None` is a call that was not made, because this node is stopping.
+fn answers(calls: Vec<Option<PendingCall>>) -> Vec<Result<Value, CallError>> {
+    let answer = |call: Option<PendingCall>| {
         // The local node enforces `CALL_WITHIN` itself. This longer timeout matters only if the node is shutting down.
         let outcome = call.and_then(|call| call.recv_timeout(CALL_WITHIN + Duration::from_secs(2)).ok());
         read(outcome.unwrap_or(Err(CallFailure::NoAnswer)).map_err(CallError::Unanswered)?)

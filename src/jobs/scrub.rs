@@ -43,6 +43,9 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         if !found.wounds.is_empty() {
             lifecycle.with_node(|node| node.add_wounds(shard, found.wounds.clone()));
         }
+        if found.damaged != 0 {
+            lifecycle.with_node(|node| node.check_dictionaries(shard));
+        }
         found.add(check_shard_files(&directory, &plan.keyring));
         let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
         if of_log.damaged > 0 {

@@ -10,7 +10,7 @@ use rondo_storage::catalogue::KeyspaceCount;
 
 use super::Scrape;
 use super::family::Samples;
-use crate::keyspace_sizes::stored_here;
+use crate::keyspace_sizes::{compressed_here, stored_here};
 
 pub(super) fn requests(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
     const OPERATIONS: [RequestKind; 3] = [RequestKind::Get, RequestKind::Put, RequestKind::Delete];
@@ -85,6 +85,12 @@ pub(super) fn each_keyspace(scrape: &Scrape<'_>, mut tell: impl FnMut(u16, &Keys
 pub(super) fn keyspace_counts(scrape: &Scrape<'_>, samples: &mut Samples<'_>, of: fn(KeyspaceCount) -> u64) {
     for keyspace in &scrape.status.view.keyspaces {
         samples.add(&[&keyspace.name], of(stored_here(&scrape.status, keyspace)));
+    }
+}
+
+pub(super) fn compression_ratios(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
+    for keyspace in &scrape.status.view.keyspaces {
+        samples.add(&[&keyspace.name], compressed_here(&scrape.status, keyspace).ratio().unwrap_or(1.0));
     }
 }
 

@@ -34,8 +34,10 @@ pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Re
 /// `holdings`.
 pub(crate) fn key_values(key: &[u8], found: &Get, holdings: &[Holding]) -> KeyValues {
     let objects = holdings.iter().filter_map(|holding| match &holding.answer {
-        Some(FetchAnswer::Object(object)) => Some(object),
-        Some(FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_)) | None => None,
+        Some(FetchAnswer::Object(object) | FetchAnswer::Checked(object)) => Some(object),
+        Some(FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_) | FetchAnswer::Covered) | None => {
+            None
+        }
     });
     let merged = objects.cloned().reduce(|all, next| all.merge(&next, ConflictPolicy::Siblings, &mut BytesMut::new()));
     let mut siblings: Vec<_> = merged.iter().flat_map(|object| object.siblings()).map(|it| it.kind).collect();

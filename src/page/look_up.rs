@@ -46,9 +46,9 @@ fn key_location(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[
     // `None`.
     let told = holdings.iter().filter_map(|holding| match holding.answer.as_ref()? {
         FetchAnswer::Nothing => Some(None),
-        FetchAnswer::Object(object) => Some(Some(object.digest())),
+        FetchAnswer::Object(object) | FetchAnswer::Checked(object) => Some(Some(object.digest())),
         FetchAnswer::Digest(digest) => Some(Some(*digest)),
-        FetchAnswer::Refused(_) => None,
+        FetchAnswer::Refused(_) | FetchAnswer::Covered => None,
     });
     let told: BTreeSet<Option<u64>> = told.collect();
     let (text, key_base64) = text_or_base64(key.key());
@@ -67,9 +67,10 @@ fn key_location(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[
 fn replica(view: &ClusterView, holding: &Holding) -> KeyReplica {
     let node = view.ring.node(holding.node);
     let (state, digest, object) = match &holding.answer {
-        None => ("silent", None, None),
+        // An inspection sends no cursor, so `Covered` is no answer to it.
+        None | Some(FetchAnswer::Covered) => ("silent", None, None),
         Some(FetchAnswer::Nothing) => ("nothing", None, None),
-        Some(FetchAnswer::Object(object)) => {
+        Some(FetchAnswer::Object(object) | FetchAnswer::Checked(object)) => {
             (if object.is_deleted() { "deleted" } else { "holds" }, Some(object.digest()), Some(object))
         }
         // The replica sent only a digest; the full object did not arrive before the deadline.

@@ -50,7 +50,8 @@ function drawMembers(members) {
 function drawKeyspaces(keyspaces) {
   rows(part("keyspace-rows"), "keyspace-row", keyspaces, (row, keyspace) => {
     const of = (value, text) => (value == null ? "–" : `${keyspace.is_estimate ? "~" : ""}${text(value)}`);
-    fillIn(row, { name: keyspace.name, keys: of(keyspace.keys, count), size: of(keyspace.bytes, bytes) });
+    const ratio = keyspace.compression_ratio == null ? "–" : `${keyspace.compression_ratio.toFixed(1)} ×`;
+    fillIn(row, { name: keyspace.name, keys: of(keyspace.keys, count), size: of(keyspace.bytes, bytes), ratio });
   });
 }
 

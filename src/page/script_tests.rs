@@ -15,7 +15,7 @@ const READ: &[(&str, &str, &str)] = &[
     ("/overview", "/history", "interval_seconds ended_unix_ms reads writes failed read_micros write_micros"),
     ("/overview", "/history/read_micros", "p50 p99 p999"),
     ("/overview", "/history/write_micros", "p50 p99 p999"),
-    ("/overview", "/keyspaces/0", "name keys bytes is_estimate"),
+    ("/overview", "/keyspaces/0", "name keys bytes is_estimate compression_ratio"),
     ("/overview", "/cores/0", "shard busy_share requests_per_second connections"),
     ("/overview", "/healing", "behind comparisons comparisons_left objects_taken_over bytes_taken_over hint_bytes"),
     ("/overview", "/events/0", "unix_ms text is_trouble"),

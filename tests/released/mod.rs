@@ -26,6 +26,7 @@ use crate::support::{TestCluster, eventually, skip};
 /// The released commits.
 const FIRST: &str = "6621e0e";
 const SECOND: &str = "3fa44d23";
+const THIRD: &str = "a295e246";
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;
@@ -77,6 +78,12 @@ fn nodes_of_the_first_release_are_upgraded_one_by_one_without_a_failed_request()
 #[ignore = "second tier: needs the released programs"]
 fn nodes_of_the_second_release_are_upgraded_one_by_one_without_a_failed_request() {
     upgrade_under_load(SECOND);
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn nodes_of_the_third_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(THIRD);
 }
 
 fn upgrade_under_load(commit: &str) {

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{SECOND, released, said, unpack_program};
+use super::{SECOND, THIRD, released, said, unpack_program};
 use crate::support::account::{Account, patient};
 use crate::support::backup::create;
 use crate::support::{TestCluster, eventually, metric};
@@ -94,4 +94,33 @@ fn both_versions_fill_each_other_and_the_first_backup_after_the_upgrade_is_a_ful
     );
     assert_eq!(backup["records"], 1000);
     assert_eq!(create(&cluster, 1, &backups, &[])["parent"], backup["backup"]);
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn compression_is_refused_until_the_last_member_is_upgraded() {
+    let Some(folder) = released(THIRD) else { return };
+    let (mut cluster, _) = released_cluster(&folder, 3, "");
+    let kept = Account::open("kept", 2000, 300);
+    kept.write_all(&cluster.connect(), &patient());
+    let compress = |cluster: &TestCluster, node: usize| {
+        let admin = cluster.nodes()[node].admin.to_string();
+        let output =
+            crate::support::rondo(&["keyspace", "alter", "default", "--compression", "zstd", "--admin", &admin]);
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    (0..2).for_each(|node| upgrade(&mut cluster, node));
+    cluster.wait_until_in_sync();
+    for asked in [0, 2] {
+        let (is_done, said) = compress(&cluster, asked);
+        assert!(!is_done && said.contains("nothing was changed") && said.contains("upgrade"), "{said}");
+    }
+    kept.check_all(&cluster.connect(), &patient());
+
+    upgrade(&mut cluster, 2);
+    assert!(eventually(|| compress(&cluster, 0).0));
+    assert!(cluster.nodes()[2].order(&["scrub"]).status.success());
+    cluster.node(2).kill();
+    cluster.node(2).restart();
+    kept.check_all(&cluster.connect(), &patient());
 }

@@ -91,3 +91,13 @@ fn requests_follow_the_rules_of_their_keyspace() {
     assert_eq!(http.ask("PUT /v1/kv/k/2?ttl_ms=7200000", "", b"a").status, 201);
     assert_eq!(http.ask("PUT /v1/kv/k/2?ttl_ms=7200001", "", b"a").problem().1, "bad_ttl");
 }
+
+/// Settings: `keyspace.compression`
+#[test]
+fn a_declared_keyspace_is_compressed_from_the_start() {
+    let cluster = started(1, "[[keyspace]]\nname = \"k\"\ncompression = \"zstd\"\n");
+    let node = &cluster.nodes()[0];
+    assert_eq!(Http::connect(node.http).ask("PUT /v1/kv/k/1", "", &b"again and ".repeat(200)).status, 201);
+    assert!(node.order(&["scrub"]).status.success());
+    assert!(eventually(|| 5.0 < metric(node.admin, "rondo_keyspace_compression_ratio{keyspace=\"k\"}")));
+}

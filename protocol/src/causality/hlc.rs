@@ -64,7 +64,8 @@ impl Hlc {
         Hlc(self.0.saturating_sub(Hlc::from_millis(earlier.as_millis() as u64).0))
     }
 
-    pub(crate) fn plus(self, later: Duration) -> Hlc {
+    /// Adds the whole milliseconds of `later`, saturating at the largest time.
+    pub fn plus(self, later: Duration) -> Hlc {
         Hlc(self.0.saturating_add(Hlc::from_millis(later.as_millis() as u64).0))
     }
 }

@@ -13,6 +13,7 @@ use super::Requester;
 use super::clock_skew::ClockSkew;
 use super::durability::{Durability, Waiter};
 use super::flow::Flow;
+use super::get::cover::CountedCover;
 use super::late_replicas::{LateRank, LateReplicas};
 use super::plan::Plan;
 use super::reach::Reach;
@@ -75,6 +76,8 @@ pub(crate) struct CoreState {
     /// read to a majority of the replicas.
     pub(crate) write_backs: Vec<WriteBackStep>,
     pub(crate) hot_keys: HotKeys,
+    /// `None` unless a simulation collects them.
+    pub(crate) counted_covers: Option<Vec<CountedCover>>,
     pub(crate) stats: Stats,
     /// True while the store cannot keep up with writes. New writes are then refused.
     pub(crate) is_overloaded: bool,

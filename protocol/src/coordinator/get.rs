@@ -14,10 +14,13 @@
 //! asked in place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets
 //! of one key can share an answer: see [`super::sharing`].
 //!
+//! A replica that would have to read its copy from the disk may answer that it has nothing new instead: see [`cover`].
+//!
 //! A get on behalf of a watch waits for the local copy even if the other replicas form a quorum. If the answers differ,
 //! it continues as a [`super::write_back`].
 
 mod asking;
+pub(crate) mod cover;
 
 use super::Requester;
 use super::context::{Context, refused};
@@ -40,6 +43,7 @@ use crate::watch::state::reply_of_versions;
 use crate::wire::peer::FetchAnswer;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
+use cover::Covers;
 
 #[derive(Debug)]
 pub(crate) struct Get {
@@ -74,6 +78,7 @@ pub(crate) struct Get {
     silent: ReplicaSet,
     /// The refusal reason of the replica that failed most recently.
     refusal: Refusal,
+    covers: Covers,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,11 +127,14 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         hedge: Hedge::NotDue,
         silent: ReplicaSet::NONE,
         refusal: Refusal::NotEnoughReplicas,
+        covers: Covers::default(),
     };
     let ticket = operations.insert(Operation::Get(get), Some(wake));
     if let Some(Operation::Get(get)) = operations.get_mut(ticket) {
         cx.state.sharing.note(&get.key, ticket);
+        get.covers.is_starting = true;
         get.ask_enough(ticket, cx);
+        get.covers.is_starting = false;
     }
 }
 
@@ -193,6 +201,13 @@ impl Get {
             FetchAnswer::Object(object) => self.on_object(place, Some(object), cx),
             FetchAnswer::Digest(digest) => self.on_digest(place, digest, cx),
             FetchAnswer::Refused(refusal) => self.on_refusal(place, refusal),
+            FetchAnswer::Covered => self.covers.answered.set(place),
+            FetchAnswer::Checked(object) => {
+                if !self.whole.has(place) {
+                    self.covers.checked.set(place);
+                }
+                self.on_object(place, Some(object), cx);
+            }
         }
         self.advance(ticket, cx)
     }
@@ -217,7 +232,7 @@ impl Get {
         if self.next_to_ask(others, cx).is_none() {
             return (Progress::Waits, deadline);
         }
-        let awaited = self.plan.quorum.silent(self.asked);
+        let awaited = self.plan.quorum.silent(self.asked).without(self.covers.answered);
         if !cx.state.late.hedging.spend() && !is_any_silent(&self.plan, awaited, cx) {
             cx.state.stats.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
             self.hedge = Hedge::Denied;
@@ -226,6 +241,7 @@ impl Get {
         }
         cx.state.stats.read_hedges += 1;
         (self.hedge, self.silent) = (Hedge::Sent, awaited);
+        self.withdraw_covers();
         while let Some(place) = self.next_to_ask(others, cx) {
             self.ask(place, self.whole.is_empty(), ticket, cx);
         }
@@ -290,6 +306,7 @@ impl Get {
     /// Replies if the quorum is reached, gives up if it has become impossible, and otherwise asks more replicas as
     /// needed.
     fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        self.count_covers();
         let awaited_own =
             self.plan.me.map(usize::from).filter(|me| self.requester.is_watcher() && !self.whole.has(*me));
         if awaited_own.is_some_and(|me| self.plan.quorum.failed().has(me)) {
@@ -305,6 +322,7 @@ impl Get {
             if self.requester.is_watcher() {
                 return self.finish_watch_get(cx);
             }
+            self.note_covers(ticket, cx);
             self.notify_stale_replicas(cx);
             let reply = self.reply(cx);
             self.joined

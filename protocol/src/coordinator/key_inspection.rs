@@ -59,7 +59,7 @@ pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, 
             }
             cx.load(ticket, key);
         } else if let Some(to) = cx.state.reach.owner(node, group.vnode) {
-            cx.send_back(to, PeerMessage::Fetch { ticket, key: key.clone(), digest_only: true });
+            cx.send_back(to, PeerMessage::Fetch { ticket, key: key.clone(), digest_only: true, cover: None });
         } else {
             continue;
         }
@@ -128,7 +128,7 @@ impl KeyInspection {
                 && let Some(to) = cx.state.reach.owner(self.holdings[place].node, vnode)
             {
                 asked.push(digest);
-                cx.send_back(to, PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: false });
+                cx.send_back(to, PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: false, cover: None });
                 self.awaited.set(place);
             }
         }

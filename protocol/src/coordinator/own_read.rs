@@ -37,10 +37,11 @@ use crate::node::PeerShard;
 use crate::now::Now;
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
+use crate::repair::messages::RepairCursor;
 use crate::ring::KeyRef;
 use crate::shard_core::ShardCore;
 use crate::ticket::Lsn;
-use crate::view::ConflictPolicy;
+use crate::view::{ConflictPolicy, Keyspace};
 use crate::wire::peer::Stamp;
 use crate::wire::reply::Receipt;
 use crate::wire::request::RequestOptions;
@@ -116,6 +117,24 @@ impl ShardCore {
         let state = self.state();
         let is_complete = |group| !state.repair.is_recovering(group, key.token());
         epoch == state.view.epoch && state.owns(key) && state.place(key).is_some_and(|(_, group)| is_complete(group))
+    }
+
+    /// Validates the cursor of a peer's fetch. Returns the local record up to which the peer has merged everything of
+    /// the key's replica group.
+    pub fn merged_by_peer(&self, key: KeyRef<'_>, cursor: RepairCursor) -> Option<Lsn> {
+        let state = self.state();
+        if is_planted(Planted::CoverIgnoresLineage) {
+            return Some(cursor.upto);
+        }
+        state.repair.merged_upto(&state.view, state.place(key)?.1, cursor)
+    }
+
+    /// True if this node is a replica of `key`, and of two objects of it the later one always wins.
+    pub fn is_lww_replica(&self, key: KeyRef<'_>) -> bool {
+        let state = self.state();
+        let is_it =
+            |(keyspace, group): (&Keyspace, _)| keyspace.policy == ConflictPolicy::Lww && state.view.is_replica(group);
+        state.place(key).is_some_and(is_it)
     }
 
     /// Records a peer's wall clock for skew detection, from a message that bypasses [`ShardCore::handle`].

@@ -121,6 +121,16 @@ impl ShardClock {
         self.clock.bound()
     }
 
+    /// The highest upper bound that has been appended to the log. It may not be durable yet.
+    pub(crate) fn bound_appended(&self) -> Hlc {
+        self.bound_appended
+    }
+
+    /// The latest time that the clock has issued or observed.
+    pub(crate) fn last(&self) -> Hlc {
+        self.clock.last()
+    }
+
     /// True if the hybrid clock is so far ahead that it issues no dots until the wall clock catches up.
     pub(crate) fn is_ahead(&self, now: Now) -> bool {
         self.clock.is_ahead(now)

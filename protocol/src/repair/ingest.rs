@@ -153,14 +153,19 @@ pub(super) fn proceed(cx: &mut Context<'_>) {
         return;
     }
     let Batch { objects, chunks, vnodes, large, tasks, .. } = core::mem::take(&mut ingest.gathered);
+    if cx.state.durability.check_append(false).is_ok() {
+        cx.raise_bound();
+    }
+    let time_max = cx.state.clock.bound_appended();
     let is_of_large = |chunk: &RecordChunk| large == Some(cx.state.view.ring.vnode(chunk.tokens.first));
     let lists =
         <[Vec<_>; 2]>::from(chunks.into_iter().partition::<Vec<_>, _>(is_of_large)).into_iter().flat_map(disjoint);
-    let mut later: VecDeque<Effect> = lists.map(|chunks| Effect::Import { chunks }).collect();
+    let mut later: VecDeque<Effect> = lists.map(|chunks| Effect::Import { chunks, time_max }).collect();
     if !objects.is_empty() || later.is_empty() {
         later.push_back(Effect::Ingest { objects });
     }
     cx.effects.extend(later.pop_front());
+    let ingest = &mut cx.state.repair.ingest;
     (ingest.leaves_at, ingest.under_way) = (None, Some(BulkWrite { later, vnodes, tasks, ..BulkWrite::default() }));
 }
 
@@ -191,9 +196,6 @@ pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
 pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.stats.repair_objects += records;
     cx.state.clock.pass(latest);
-    if 0 < records && cx.state.durability.check_append(false).is_ok() {
-        cx.raise_bound();
-    }
     let repair = &mut cx.state.repair;
     let Some(mut write) = repair.ingest.under_way.take() else { return };
     for vnode in &write.vnodes {

@@ -55,7 +55,7 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{PULLS_MAX, REGISTER_TRY_MAX};
 use crate::now::Instant;
 use crate::ring::{ReplicaGroup, TokenRange, VNode};
-use crate::ticket::Ticket;
+use crate::ticket::{Lsn, Ticket};
 use crate::view::{ClusterView, ConflictPolicy};
 use crate::wire::reply::Refusal;
 use complete::Incomplete;
@@ -63,6 +63,7 @@ use dropped_keyspaces::DroppedKeyspaces;
 use hints::Hints;
 use history::History;
 use ingest::Ingest;
+use messages::RepairCursor;
 use rate_limiter::RepairRateLimiter;
 use read_repair::{Finding, Repairs};
 use scheduler::RepairScheduler;
@@ -127,6 +128,16 @@ impl RepairState {
         }
         repair.begin_to_complete(view);
         repair
+    }
+
+    /// True if other replicas may rely on cursors for `group`: this replica is intact, and no fill is in progress.
+    fn has_valid_history(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
+        self.is_intact_source(view, group) && view.is_present(group) && !self.ingest.has(group.vnode)
+    }
+
+    /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
+    pub(crate) fn merged_upto(&self, view: &ClusterView, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
+        self.history.since(group.vnode, cursor).filter(|_| self.has_valid_history(view, group))
     }
 
     /// Suspends this replica's Paxos voting for `vnode` after a data loss, because it may have forgotten its promises.

@@ -61,8 +61,8 @@ impl SourceState {
         let is_whole = repair.is_intact_source(&cx.state.view, group);
         // The repair cursor may include log records that are not durable yet, because the answer is sent only after
         // they are.
-        let is_settled = is_whole && cx.state.view.is_present(group) && !repair.ingest.has(group.vnode);
-        let cursor = is_settled.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
+        let has_cursors = repair.has_valid_history(&cx.state.view, group);
+        let cursor = has_cursors.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
 }

@@ -108,7 +108,7 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
             repairs.insert(key.token(), None);
             let repair = ReadRepair { key: key.clone(), holder };
             let ticket = operations.insert(Operation::ReadRepair(repair), Some(cx.now.instant + PEER_WAIT_MAX));
-            cx.send_back(source, PeerMessage::Fetch { ticket, key, digest_only: false });
+            cx.send_back(source, PeerMessage::Fetch { ticket, key, digest_only: false, cover: None });
         }
         None if source.is_none() => compare_with_all(&key, cx),
         None => compare(&key, holder, cx),
@@ -151,7 +151,12 @@ pub(crate) fn fetched(
             cx.state.stats.read_repairs += 1;
             replica::absorb(None, repair.key, object, operations, cx);
         }
-        FetchAnswer::Object(_) | FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_) => {
+        FetchAnswer::Object(_)
+        | FetchAnswer::Nothing
+        | FetchAnswer::Digest(_)
+        | FetchAnswer::Refused(_)
+        | FetchAnswer::Covered
+        | FetchAnswer::Checked(_) => {
             compare(&repair.key, repair.holder, cx);
         }
     }

@@ -33,9 +33,9 @@ pub struct RecordCheck {
 
 impl RecordCheck {
     /// Creates the validator for `chunks`, which must be sorted by token and disjoint.
-    pub fn new(chunks: &[RecordChunk], view: Arc<ClusterView>, now: Now) -> RecordCheck {
+    pub fn new(chunks: &[RecordChunk], view: Arc<ClusterView>, now: Now, time_max: Hlc) -> RecordCheck {
         let requested = chunks.iter().map(|chunk| (chunk.tokens, chunk.copies)).collect();
-        RecordCheck { view, requested, time_max: now.wall.plus(CLOCK_SKEW_MAX) }
+        RecordCheck { view, requested, time_max: time_max.min(now.wall.plus(CLOCK_SKEW_MAX)) }
     }
 
     /// Validates one record. Returns the object's latest timestamp, which the shard's clock must advance past; `None`

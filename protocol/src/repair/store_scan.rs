@@ -160,8 +160,7 @@ pub(crate) fn asked(
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
         PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens)),
         PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
-            let source_state = SourceState::of(group, cx);
-            match source_state.cursor.and(cx.state.repair.history.since(group.vnode, cursor)) {
+            match cx.state.repair.merged_upto(&cx.state.view, group, cursor) {
                 Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
                 None => Task::RefuseCursor,
             }

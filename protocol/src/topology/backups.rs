@@ -38,11 +38,13 @@ pub struct ClusterSettings {
     pub keyspaces: Vec<Keyspace>,
     pub access: Access,
     pub schedule: Option<BackupSchedule>,
+    /// The names of the compressed keyspaces. They follow the other fields, if there are any.
+    pub compressed: Vec<String>,
 }
 
 fields!(BackupSchedule: to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis);
 fields!(BackupAge: good_at, overdue_at);
-fields!(ClusterSettings: keyspaces, access, schedule);
+fields!(ClusterSettings: keyspaces, access, schedule; compressed);
 optional!(BackupSchedule);
 
 impl BackupSchedule {
@@ -66,12 +68,20 @@ impl ClusterSettings {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.append(&mut bytes);
+        if !self.compressed.is_empty() {
+            self.compressed.append(&mut bytes);
+        }
         bytes
     }
 
     /// Decodes the settings. Bytes after the known fields are ignored.
     pub fn decode(bytes: Bytes) -> Result<ClusterSettings, DecodeError> {
-        Reader::new(bytes).read("settings")
+        let mut reader = Reader::new(bytes);
+        let mut settings: ClusterSettings = reader.read("settings")?;
+        if reader.remaining() != 0 {
+            settings.compressed = reader.read("compressed keyspaces")?;
+        }
+        Ok(settings)
     }
 }
 
@@ -106,7 +116,10 @@ mod tests {
 
     #[test]
     fn settings_are_read_as_they_were_written() {
-        let settings = ClusterSettings { access: Access::closed(), schedule: Some(nightly()), keyspaces: Vec::new() };
-        assert_eq!(ClusterSettings::decode(settings.encode().into()), Ok(settings));
+        for compressed in [Vec::new(), vec!["carts".to_owned()]] {
+            let (access, schedule) = (Access::closed(), Some(nightly()));
+            let settings = ClusterSettings { access, schedule, keyspaces: Vec::new(), compressed };
+            assert_eq!(ClusterSettings::decode(settings.encode().into()), Ok(settings));
+        }
     }
 }

@@ -101,6 +101,11 @@ pub enum TopologyChange {
     },
     /// Replaces the backup schedule, or removes it if `None`. Requires that no member runs version 0.1.0.
     SetBackups(Option<BackupSchedule>),
+    /// Turns the compression of a keyspace on or off. Requires that no member runs version 0.2.0 or an earlier one.
+    SetCompression {
+        name: String,
+        is_on: bool,
+    },
 }
 
 /// The nodes that vote on a change.
@@ -259,6 +264,7 @@ impl Topology {
             TopologyChange::DropKeyspace { name } => topology.drop_keyspace(name)?,
             TopologyChange::FreeNames { epoch } => {
                 check_plan(*epoch, self.epoch)?;
+                topology.compressed.retain(|known| !self.dropped.contains(&known.name));
                 topology.dropped.clear();
             }
             TopologyChange::Sweep { epoch, time } => {
@@ -270,6 +276,7 @@ impl Topology {
             }
             TopologyChange::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
+            TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
         }
         debug_assert!(
             topology.sweeps == self.sweeps

@@ -7,6 +7,7 @@ pub mod agreement;
 pub mod availability;
 mod backups;
 pub mod change;
+mod compression;
 mod goal;
 mod readmission;
 pub mod sweeps;
@@ -19,6 +20,7 @@ pub use agreement::{
 pub use availability::{Availability, RefusedDefault};
 pub use backups::{BackupAge, BackupSchedule, ClusterSettings};
 pub use change::{ChangeError, TopologyChange, Voters};
+pub use compression::CompressedKeyspace;
 pub use goal::Goal;
 pub use sweeps::{Sweep, Sweeps};
 
@@ -79,6 +81,9 @@ pub struct Topology {
     /// passwords and rights are sent only over TLS.
     pub access: Access,
     pub backups: Option<BackupSchedule>,
+    /// Sorted by name. A dropped keyspace stays here until its name is free, so that no member decompresses its keys
+    /// before it has removed them.
+    pub compressed: Vec<CompressedKeyspace>,
 }
 
 /// A data directory that an operator has declared permanently lost.
@@ -98,12 +103,18 @@ const HAS_KEYS: u8 = 0x80;
 /// A flag in the encoded topology's vnode bits byte. If set, the backup schedule follows at the end. Version 0.1.0 does
 /// not know this flag.
 const HAS_BACKUPS: u8 = 0x40;
+/// The last flag in the encoded topology's vnode bits byte. If set, a byte of further flags follows at the end, and then
+/// the parts that it names. Versions up to 0.2.0 do not know this flag.
+const HAS_MORE: u8 = 0x20;
+/// A further flag: the compressed keyspaces follow.
+const MORE_COMPRESSION: u8 = 0x01;
 
 /// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member
-/// order, and then the access settings. The backup schedule comes last.
+/// order, and then the access settings. The backup schedule and the compressed keyspaces come last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
+        let flags = flags | if self.compressed.is_empty() { 0 } else { HAS_MORE };
         self.cluster_id.append(out);
         self.cluster.append(out);
         self.epoch.append(out);
@@ -120,13 +131,17 @@ impl Field for Topology {
             self.access.append(out);
         }
         self.backups.iter().for_each(|schedule| schedule.append(out));
+        if flags & HAS_MORE != 0 {
+            MORE_COMPRESSION.append(out);
+            self.compressed.append(out);
+        }
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<Topology, DecodeError> {
         let (cluster_id, cluster, epoch) = (reader.read("cluster_id")?, reader.read("cluster")?, reader.read("epoch")?);
         let bits: u8 = reader.read("vnode_bits")?;
         let has_keys = bits & HAS_KEYS != 0;
-        let vnode_bits = VNodeBits::new(bits & !(HAS_KEYS | HAS_BACKUPS));
+        let vnode_bits = VNodeBits::new(bits & !(HAS_KEYS | HAS_BACKUPS | HAS_MORE));
         let mut topology = Topology {
             cluster_id,
             cluster,
@@ -141,6 +156,7 @@ impl Field for Topology {
             sweeps: reader.read("sweeps")?,
             access: Access::default(),
             backups: None,
+            compressed: Vec::new(),
         };
         if has_keys {
             for member in &mut topology.members {
@@ -150,6 +166,13 @@ impl Field for Topology {
         }
         if bits & HAS_BACKUPS != 0 {
             topology.backups = Some(reader.read("backup schedule")?);
+        }
+        if bits & HAS_MORE != 0 {
+            let more: u8 = reader.read("further flags")?;
+            topology.compressed = reader.read("compressed keyspaces")?;
+            if more != MORE_COMPRESSION || topology.compressed.is_empty() {
+                return Err(DecodeError::BadValue { what: "further flags", found: more.into() });
+            }
         }
         if topology.has_keys() == has_keys {
             Ok(topology)
@@ -200,6 +223,7 @@ impl Topology {
             sweeps: Sweeps::default(),
             access,
             backups: None,
+            compressed: Vec::new(),
         };
         if cluster_id == 0 {
             let mut bytes = Vec::new();
@@ -227,7 +251,20 @@ impl Topology {
             self.members.iter().filter(|member| self.lost(member).is_some_and(|lost| lost.is_written_off));
         let written_off = written_off.map(Member::id).collect();
         let (dropped, sweeps, access) = (self.dropped.clone(), self.sweeps, Arc::new(self.access.clone()));
-        Ok(ClusterView { epoch, cluster_id, me, ring, next, keyspaces, written_off, dropped, sweeps, access })
+        let compressed = self.compressed.clone();
+        Ok(ClusterView {
+            epoch,
+            cluster_id,
+            me,
+            ring,
+            next,
+            keyspaces,
+            written_off,
+            dropped,
+            sweeps,
+            access,
+            compressed,
+        })
     }
 
     /// Returns the member's entry in the list of lost data directories, if its current directory was declared lost.

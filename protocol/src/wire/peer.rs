@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use crate::causality::{Ballot, Hlc};
-use crate::encoding::{fields, kinds};
+use crate::encoding::{fields, kinds, optional};
 use crate::key_list::replica::{KeyAnswer, KeyAsk};
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::object::{EncodedObject, KeyedObject};
 use crate::register::vote::Vote;
-use crate::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, RecordPage, SourceState, Wanted};
+use crate::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, RecordPage, RepairCursor, SourceState, Wanted};
 use crate::repair::{NodeDigest, TreeNode};
 use crate::ring::{ObjectKey, ReplicaGroup, Ring, TokenRange, VNode};
 use crate::ticket::{Lsn, Ticket};
@@ -53,6 +53,8 @@ pub enum PeerMessage {
         ticket: Ticket,
         key: ObjectKey,
         digest_only: bool,
+        /// Lets the replica answer without a device read. Links before version 5 omit it.
+        cover: Option<CoverAsk>,
     },
     /// A replica's answer to `Fetch`. The object that it reports is durable on that replica.
     Fetched {
@@ -250,6 +252,7 @@ impl PeerMessage {
             | PeerMessage::Changes { .. }
             | PeerMessage::WantRecords { .. }
             | PeerMessage::Records { .. } => PeerVersion::Four,
+            PeerMessage::Fetched { answer: FetchAnswer::Covered | FetchAnswer::Checked(_), .. } => PeerVersion::Five,
             _ => PeerVersion::One,
         }
     }
@@ -300,9 +303,24 @@ pub enum FetchAnswer {
     Digest(u64),
     Object(EncodedObject),
     Refused(Refusal),
+    /// The replica has no record of the key after the cursor of the fetch, so it has nothing that the sender lacks.
+    Covered,
+    /// The replica would have answered `Covered`, and was asked to send its object instead.
+    Checked(EncodedObject),
 }
 
-kinds!(FetchAnswer: Nothing = 1, Digest(digest) = 2, Object(object) = 3, Refused(refusal) = 4);
+kinds!(FetchAnswer: Nothing = 1, Digest(digest) = 2, Object(object) = 3, Refused(refusal) = 4, Covered = 5, Checked(object) = 6);
+
+/// The coordinator's position in the log of the replica that it asks: see `docs/adr/0052`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CoverAsk {
+    pub cursor: RepairCursor,
+    /// True if the replica must answer [`FetchAnswer::Checked`] instead of [`FetchAnswer::Covered`].
+    pub is_checked: bool,
+}
+
+fields!(CoverAsk: cursor, is_checked);
+optional!(CoverAsk);
 
 impl Stamp {
     /// Creates the stamp (epoch and clock readings) for a message that was prepared in `epoch` and is sent `now`.

@@ -101,6 +101,7 @@ pub fn encode_envelope(
 fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
     match message {
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
+        PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => cover.append(out),
         _ if version < PeerVersion::Four => {}
         PeerMessage::Compared { source_state, .. } | PeerMessage::Changes { source_state, .. } => {
             source_state.cursor.append(out);
@@ -117,6 +118,7 @@ fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Ve
 fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &mut Reader) -> Result<(), DecodeError> {
     match message {
         PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
+        PeerMessage::Fetch { cover, .. } if PeerVersion::Five <= version => *cover = reader.read("cursor")?,
         _ if version < PeerVersion::Four => {}
         PeerMessage::Compared { source_state, .. } | PeerMessage::Changes { source_state, .. } => {
             source_state.cursor = reader.read("cursor")?;
@@ -166,7 +168,7 @@ messages! {
     Missed {}
     Replicate { ticket, key, object }
     Replicated { ticket, outcome }
-    Fetch { ticket, digest_only, key }
+    Fetch { ticket, digest_only, key; cover }
     Fetched { ticket, answer }
     Forward { ticket, request }
     Forwarded { ticket, reply }

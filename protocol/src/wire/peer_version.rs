@@ -15,13 +15,15 @@ numbered! {
         /// Adds incremental repair from a log position, and bulk loading of empty token ranges with objects in their
         /// on-disk format.
         Four = 4,
+        /// Adds the coordinator's repair cursor to a fetch, and the answers to it.
+        Five = 5,
     }
 }
 
 impl PeerVersion {
     /// The lowest version that this code supports.
     pub const LOWEST: PeerVersion = PeerVersion::One;
-    pub const HIGHEST: PeerVersion = PeerVersion::Four;
+    pub const HIGHEST: PeerVersion = PeerVersion::Five;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {

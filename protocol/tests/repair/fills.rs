@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::OBJECTS_ANSWER_BYTES;
 use rondo_protocol::repair::{RecordCheck, RecordChunk};
@@ -72,7 +73,7 @@ fn only_valid_records_that_were_requested_are_accepted() {
     let tokens = TokenRange { first: Token(0), last: Token(u128::MAX / 2) };
     let check = |copies| {
         let chunks = [RecordChunk { copies: Copies::steady(copies), tokens, records: Bytes::new() }];
-        RecordCheck::new(&chunks, shape.view(1, "n1"), shape.build().now)
+        RecordCheck::new(&chunks, shape.view(1, "n1"), shape.build().now, Hlc(u64::MAX))
     };
     let (inside, outside) =
         (key_where(|key| tokens.contains(key.token())), key_where(|key| !tokens.contains(key.token())));

@@ -399,9 +399,9 @@ impl TestNode {
             }
             Effect::Ingest { .. } | Effect::Import { .. } if self.hangs => {}
             Effect::Ingest { objects } => self.ingest(objects, Default::default(), events),
-            Effect::Import { chunks } => {
+            Effect::Import { chunks, time_max } => {
                 assert!(chunks.is_sorted_by(|one, next| one.tokens.last < next.tokens.first));
-                let check = RecordCheck::new(&chunks, Arc::clone(self.core.view()), now);
+                let check = RecordCheck::new(&chunks, Arc::clone(self.core.view()), now, time_max);
                 let (mut objects, mut latest) = (Vec::new(), Hlc::default());
                 for keyed in chunks.into_iter().flat_map(|chunk| decode_records(chunk.records)) {
                     if let Some(time) = check.check(keyed.key.token(), keyed.key.routed(), keyed.object.bytes()) {

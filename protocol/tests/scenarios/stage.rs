@@ -225,8 +225,10 @@ impl Stage {
                 self.asked += 1;
                 let ticket = Ticket { index: 7, generation: self.asked };
                 let message = match verb {
-                    "fetch" => PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only: false },
-                    "fetch-digest" => PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only: true },
+                    "fetch" => PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only: false, cover: None },
+                    "fetch-digest" => {
+                        PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only: true, cover: None }
+                    }
                     "replicate" => {
                         let object = self.object(key, rest.first().ok_or("which object?")?)?;
                         PeerMessage::Replicate { ticket, key: self.key(key)?, object }

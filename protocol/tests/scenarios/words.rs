@@ -46,7 +46,7 @@ impl Names<'_> {
             }
             Effect::Scan { .. } | Effect::ScanSince { .. } => "scan".to_owned(),
             Effect::Ingest { objects } => format!("ingest {}", objects.len()),
-            Effect::Import { chunks } => format!("import {}", chunks.len()),
+            Effect::Import { chunks, .. } => format!("import {}", chunks.len()),
             Effect::DropRanges { ranges, .. } => format!("drop {}", ranges.len()),
             Effect::Export { .. } => "export".to_owned(),
             Effect::Healed { .. } => "healed".to_owned(),
@@ -113,6 +113,8 @@ fn fetched(answer: &FetchAnswer) -> String {
         FetchAnswer::Nothing => "nothing".to_owned(),
         FetchAnswer::Digest(_) => "digest".to_owned(),
         FetchAnswer::Object(object) => versions(object),
+        FetchAnswer::Covered => "covered".to_owned(),
+        FetchAnswer::Checked(object) => format!("checked {}", versions(object)),
         FetchAnswer::Refused(refusal) => format!("{refusal:?}"),
     }
 }

@@ -154,7 +154,7 @@ fn any_peer_message() -> impl Strategy<Value = PeerMessage> {
             0 => PeerMessage::Replicate { ticket, key, object },
             1 => PeerMessage::Replicated { ticket, outcome: Ok(()) },
             2 => PeerMessage::Replicated { ticket, outcome: Err(refusal) },
-            3 => PeerMessage::Fetch { ticket, key, digest_only: number % 2 == 0 },
+            3 => PeerMessage::Fetch { ticket, key, digest_only: number % 2 == 0, cover: None },
             4 => fetched(FetchAnswer::Nothing),
             5 => fetched(FetchAnswer::Digest(number)),
             6 => fetched(FetchAnswer::Object(object)),

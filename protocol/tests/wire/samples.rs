@@ -34,7 +34,7 @@ use rondo_protocol::watch::{ChangesFilter, ChangesQuery, ChangesReply, Notificat
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
 use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, MemberIndex, News, NodeDetails, NodeState};
 use rondo_protocol::wire::hello::HelloLogin;
-use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage, Stamp};
+use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, QuorumKind, RequestOptions};
 use rondo_protocol::wire::*;
@@ -541,6 +541,8 @@ pub fn peer_samples() -> Vec<Sample> {
     let reject = PeerReject { reason: RejectReason::WrongTarget, message: "this is n2".to_owned() };
     let join = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 1, former: 0, member: agreed().members[1].clone() };
     let admitted = PeerAdmitted { topology: agreed() };
+    let compressed = vec![topology::CompressedKeyspace { name: "carts".to_owned(), since: 7 }];
+    let compressing = PeerAdmitted { topology: Topology { compressed, ..agreed() } };
     let (secured, proof) = (PeerAdmitted { topology: secured() }, PeerProof { proof: [0xab; 32] });
     let mut all = vec![
         sample(
@@ -565,6 +567,12 @@ pub fn peer_samples() -> Vec<Sample> {
             encoded(|out| secured.encode(out)),
             PeerFrame::Admitted(secured.clone()),
         ),
+        sample(
+            "peer_admitted_5",
+            "PEER_ADMITTED with the compressed keyspace carts",
+            encoded(|out| compressing.encode(out)),
+            PeerFrame::Admitted(compressing.clone()),
+        ),
         sample("peer_proof", "PEER_PROOF", encoded(|out| proof.encode(out)), PeerFrame::Proof(proof)),
     ];
     // The receiver's clock shows 90 s when ours shows an hour.
@@ -581,6 +589,7 @@ pub fn peer_samples() -> Vec<Sample> {
     let gossip_3 = ("gossip_3", "GOSSIP in version 3: the same with the address for Redis clients", gossip_3);
     let later = peer_messages_2().into_iter().map(|message| (PeerVersion::Two, message));
     let latest = peer_messages_4().into_iter().map(|message| (PeerVersion::Four, message));
+    let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
@@ -640,6 +649,21 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
     ]
 }
 
+/// The messages that only version 5 has, or encodes in another way.
+fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
+    let ticket = Ticket { index: 3, generation: 9 };
+    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let fetch = |cover| PeerMessage::Fetch { ticket, key: key("city"), digest_only: true, cover };
+    let fetched = |answer| PeerMessage::Fetched { ticket, answer };
+    let one = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
+    vec![
+        ("fetch_5", "FETCH in version 5, without a cursor", fetch(None)),
+        ("fetch_cursor", "FETCH with a cursor at record 1000", fetch(Some(CoverAsk { cursor, is_checked: false }))),
+        ("fetched_covered", "FETCHED: nothing after the cursor", fetched(FetchAnswer::Covered)),
+        ("fetched_checked", "FETCHED: the object behind a covered answer", fetched(FetchAnswer::Checked(one))),
+    ]
+}
+
 const GROUP: ReplicaGroup = ReplicaGroup { vnode: VNode(5), copies: Copies::steady(3) };
 const SOURCE_STATE: SourceState = SourceState {
     incarnation: Incarnation(1),
@@ -694,6 +718,7 @@ fn agreed() -> Topology {
         lost: vec![LostDisk { disk: 3, is_written_off: false }],
         dropped: vec!["old".to_owned()],
         backups: None,
+        compressed: Vec::new(),
         sweeps: Sweeps::default().with(3, Hlc(HLC_1)).with(5, Hlc(HLC_2)),
         access: Access::default(),
     }
@@ -781,7 +806,9 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("replicated_disk_full", "REPLICATED: refused, the disk is full", {
             PeerMessage::Replicated { ticket, outcome: Err(Refusal::DiskFull) }
         }),
-        ("fetch", "FETCH default/city, digest only", { PeerMessage::Fetch { ticket, key: city, digest_only: true } }),
+        ("fetch", "FETCH default/city, digest only", {
+            PeerMessage::Fetch { ticket, key: city, digest_only: true, cover: None }
+        }),
         ("fetched_nothing", "FETCHED: nothing", fetched(FetchAnswer::Nothing)),
         ("fetched_digest", "FETCHED: a digest", fetched(FetchAnswer::Digest(one.digest()))),
         ("fetched_object", "FETCHED: the object", fetched(FetchAnswer::Object(one))),

@@ -8,6 +8,7 @@ use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::KeyedObject;
+use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::repair::{RecordCheck, RecordChunk};
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_protocol::ticket::Ticket;
@@ -22,6 +23,8 @@ use crate::shard::Shard;
 pub(crate) struct BulkRequests {
     /// The requests to send to the store thread at the end of the current event loop iteration.
     unsent: Vec<StoreRequest>,
+    /// A fill that waits until this record is durable. The log up to there has the clock bound for its objects.
+    held: Option<(Lsn, BulkChange)>,
     /// The bulk change (ingest, import or range drop) that the store thread has not completed yet.
     pending: Option<PendingChange>,
 }
@@ -47,8 +50,15 @@ impl BulkRequests {
         self.unsent.push(request);
     }
 
-    pub(crate) fn flush(&mut self, out: &mut Outputs) {
-        out.extend(self.unsent.drain(..).map(Output::Store));
+    /// Sends the queued requests. `committed` is the last durable record.
+    #[inline]
+    pub(crate) fn flush(&mut self, committed: Lsn, out: &mut Outputs) {
+        if let Some((_, change)) = self.held.take_if(|(needed, _)| *needed <= committed) {
+            self.unsent.push(StoreRequest::Ingest(change));
+        }
+        if !self.unsent.is_empty() {
+            out.extend(self.unsent.drain(..).map(Output::Store));
+        }
     }
 }
 
@@ -82,17 +92,17 @@ impl Shard {
                 .iter()
                 .map(|keyed| (keyed.key.token().0, &keyed.key.routed()[..], keyed.object.bytes().clone()));
             let table = self.store.ingest(entries);
-            self.begin_change(BulkChange::Ingest(table), PendingChange::Ingest);
+            self.begin_fill(BulkChange::Ingest(table), PendingChange::Ingest, self.core.latest_time());
         }
     }
 
     /// Bulk-loads objects that a peer has sent in their on-disk format. They are validated and written directly to the
     /// sorted store, bypassing the log.
-    pub(crate) fn import(&mut self, now: Now, chunks: Vec<RecordChunk>) {
+    pub(crate) fn import(&mut self, now: Now, chunks: Vec<RecordChunk>, time_max: Hlc) {
         if !self.may_change_in_bulk() {
             return;
         }
-        let check = RecordCheck::new(&chunks, Arc::clone(self.view()), now);
+        let check = RecordCheck::new(&chunks, Arc::clone(self.view()), now, time_max);
         let (ranges, chunks) = chunks.into_iter().map(|chunk| (bounds(chunk.tokens), chunk.records)).unzip();
         let accepted = Arc::new(AcceptedRecords::default());
         let counted = Arc::clone(&accepted);
@@ -103,13 +113,14 @@ impl Shard {
             true
         });
         self.store.begin_import(ranges);
-        self.begin_change(BulkChange::Import { chunks, accept }, PendingChange::Import { accepted });
+        self.begin_fill(BulkChange::Import { chunks, accept }, PendingChange::Import { accepted }, time_max);
     }
 
     pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
         if self.may_change_in_bulk() {
             let ranges: Vec<_> = ranges.into_iter().map(bounds).collect();
-            self.begin_change(BulkChange::Drop { ranges: ranges.clone(), upto }, PendingChange::Drop { ranges });
+            self.bulk.push(StoreRequest::Ingest(BulkChange::Drop { ranges: ranges.clone(), upto }));
+            self.bulk.pending = Some(PendingChange::Drop { ranges });
         }
     }
 
@@ -117,6 +128,7 @@ impl Shard {
     /// `is_whole` is false if the operation was not fully applied.
     pub(crate) fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
         let mut imported = Default::default();
+        self.bulk.held = None;
         match self.bulk.pending.take() {
             None => return,
             Some(PendingChange::Ingest) => self.store.ingested(),
@@ -142,9 +154,12 @@ impl Shard {
         may_change
     }
 
-    fn begin_change(&mut self, change: BulkChange, pending: PendingChange) {
-        self.bulk.pending = Some(pending);
-        self.bulk.push(StoreRequest::Ingest(change));
+    /// Starts a change that adds objects, none of them later than `time_max`.
+    fn begin_fill(&mut self, change: BulkChange, pending: PendingChange, time_max: Hlc) {
+        if !is_planted(Planted::FloorForgetsFill) {
+            self.floor.raise(time_max);
+        }
+        (self.bulk.pending, self.bulk.held) = (Some(pending), Some((self.store.last_lsn(), change)));
     }
 }
 

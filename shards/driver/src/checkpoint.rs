@@ -67,8 +67,7 @@ impl Shard {
     pub(crate) fn begin_checkpoint_if_due(&mut self, now: Now, out: &mut Outputs) {
         let is_due = self.store.checkpoint_due() || self.jobs.want_checkpoint();
         if self.checkpoint.wanted.is_none() && is_due && self.may_checkpoint() {
-            self.checkpoint.wanted = self.store.freeze();
-            self.checkpoint.begun_at = now.instant;
+            self.freeze(now);
         }
         let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
         let is_short_of_space = self.store.is_overloaded() || self.disk.condition() == DiskCondition::Full;
@@ -77,6 +76,14 @@ impl Shard {
         }
         if let Some(table) = self.checkpoint.wanted.take() {
             out.push(Output::Store(StoreRequest::Checkpoint(table)));
+        }
+    }
+
+    fn freeze(&mut self, now: Now) {
+        self.checkpoint.wanted = self.store.freeze();
+        self.checkpoint.begun_at = now.instant;
+        if self.checkpoint.wanted.is_some() {
+            self.floor.raise(self.core.latest_time());
         }
     }
 
@@ -95,8 +102,7 @@ impl Shard {
         self.checkpoint.relieved_at = now.instant;
         self.log.gives_room = true;
         if self.may_checkpoint() {
-            self.checkpoint.wanted = self.store.freeze();
-            self.checkpoint.begun_at = now.instant;
+            self.freeze(now);
         }
         if self.checkpoint.wanted.is_none()
             && let Some((deletes, upto)) = self.store.deletes_since(self.deletes_written())

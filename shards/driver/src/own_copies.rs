@@ -9,9 +9,11 @@ use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::planted::is_any_planted;
+use rondo_protocol::repair::messages::RepairCursor;
 use rondo_protocol::ring::{KeyRef, ObjectKey, Token};
+use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::view::ClusterView;
-use rondo_protocol::wire::peer::{FetchAnswer, Stamp};
+use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, Stamp};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, ShardCore};
@@ -19,6 +21,7 @@ use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, R
 
 use crate::clients::{LocalReads, OwnAnswer};
 use crate::shard::Shard;
+use crate::shortcuts::Shortcut;
 
 /// A prefetch batch: the tokens of up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
 #[derive(Debug)]
@@ -110,24 +113,44 @@ impl Shard {
     }
 
     /// Fast path that answers another node's read of `key` from memory. Returns `None` if the read must take the normal
-    /// path through the protocol core.
+    /// path through the protocol core. `cover` is then left set only if it covers the key, and the peer checks that.
     pub(crate) fn answer_fetch(
         &mut self,
         now: Now,
         (from, stamp): (PeerShard, Stamp),
-        key: &ObjectKey,
+        (ticket, key): (Ticket, &ObjectKey),
         digest_only: bool,
+        cover: &mut Option<CoverAsk>,
     ) -> Option<FetchAnswer> {
+        let asked = cover.take();
         if !self.core.may_answer_fetch(stamp.epoch, key.borrowed()) {
             return None;
         }
-        let (found, kept) = present_copy(&mut self.store, &self.core, key.borrowed())?;
+        let committed = self.store.committed_lsn();
+        let answer = match self.store.present(key.token().0, key.routed()) {
+            Some(hit) => match served(hit, &self.core, committed)? {
+                (Some(object), kept) if digest_only => FetchAnswer::Digest(digest_of(&object, kept)),
+                (Some(object), _) => FetchAnswer::Object(object),
+                (None, _) => FetchAnswer::Nothing,
+            },
+            None => {
+                let asked = asked.filter(|asked| self.is_covered(key, asked.cursor))?;
+                if asked.is_checked {
+                    *cover = Some(asked);
+                    return None;
+                }
+                self.note_shortcut(|| Shortcut::Covered { peer: from, ticket, key: key.clone() });
+                FetchAnswer::Covered
+            }
+        };
         self.core.on_clock(now, from, stamp);
-        Some(match found {
-            Some(object) if digest_only => FetchAnswer::Digest(digest_of(&object, kept)),
-            Some(object) => FetchAnswer::Object(object),
-            None => FetchAnswer::Nothing,
-        })
+        Some(answer)
+    }
+
+    /// True if the holder of `cursor` has merged this shard's object of `key`, which must not be in memory.
+    fn is_covered(&self, key: &ObjectKey, cursor: RepairCursor) -> bool {
+        let merged_upto = self.core.merged_by_peer(key.borrowed(), cursor).filter(|_| !self.log.has_unrecorded_loss);
+        merged_upto.is_some_and(|lsn| self.store.has_nothing_after(key.token().0, lsn))
     }
 }
 
@@ -152,7 +175,16 @@ fn present_copy<'a>(
     key: KeyRef<'_>,
 ) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
     let committed = store.committed_lsn();
-    let MemoryHit { found, kept } = store.present(key.token().0, key.routed())?;
+    served(store.present(key.token().0, key.routed())?, core, committed)
+}
+
+/// The part of [`present_copy`] that follows the look-up. `committed` is the last durable record.
+#[inline]
+fn served<'a>(
+    MemoryHit { found, kept }: MemoryHit<'a>,
+    core: &ShardCore,
+    committed: Lsn,
+) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
     match found {
         ReadResult::Object { object, lsn, is_doubtful: false } => {
             let object = EncodedObject::from_checked(object);

@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 use rondo_protocol::cluster::Words;
+use rondo_protocol::event::LoadResult;
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Now;
@@ -67,12 +68,12 @@ impl Shard {
         &mut self,
         now: Now,
         from: PeerShard,
-        (stamp, message): (Stamp, PeerMessage),
+        (stamp, mut message): (Stamp, PeerMessage),
         out: &mut Outputs,
     ) {
         self.device.note_message(&message);
-        if let PeerMessage::Fetch { ticket, key, digest_only } = &message
-            && let Some(answer) = self.answer_fetch(now, (from, stamp), key, *digest_only)
+        if let PeerMessage::Fetch { ticket, key, digest_only, cover } = &mut message
+            && let Some(answer) = self.answer_fetch(now, (from, stamp), (*ticket, key), *digest_only, cover)
         {
             let answer = PeerMessage::Fetched { ticket: *ticket, answer };
             return self.links.send(from, stamp.epoch, answer, now.instant, &mut self.link_actions);
@@ -86,9 +87,12 @@ impl Shard {
             }
             message => {
                 let known = match &message {
-                    PeerMessage::Replicate { key, .. } => {
-                        let found = self.store.in_memory(key.token().0, key.routed());
-                        self.load_result_of(key, found)
+                    PeerMessage::Replicate { key, object, .. } => {
+                        match self.store.in_memory(key.token().0, key.routed()) {
+                            // A merge with no object has the same result as one with an earlier object.
+                            None if self.overwrites(key, object) => Some(LoadResult::Nothing),
+                            found => self.load_result_of(key, found),
+                        }
                     }
                     _ => None,
                 };

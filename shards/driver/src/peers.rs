@@ -146,9 +146,12 @@ impl Shard {
         }
         self.links.adopt(Arc::clone(view), now.instant, &mut self.link_actions);
         self.control.iter_mut().for_each(|control| control.adopt(view, now.instant));
-        let before = self.view().sweeps;
+        let (before, has_new_compression) = (self.view().sweeps, self.view().compressed != view.compressed);
         self.handle(now, Event::ViewChanged { view: Arc::clone(view) }, out);
         self.look_for_old_copy(now, before, out);
+        if has_new_compression {
+            self.notify_compression();
+        }
     }
 
     /// Records that a message was dropped because its link's send buffer was full.

@@ -95,7 +95,10 @@ mod tests {
     #[test]
     fn a_read_waits_for_no_log() {
         let mut delay = waiting();
-        delay.note_message(&PeerMessage::Fetch { ticket: Ticket::from_u64(1), key: key(), digest_only: true }, 100);
+        delay.note_message(
+            &PeerMessage::Fetch { ticket: Ticket::from_u64(1), key: key(), digest_only: true, cover: None },
+            100,
+        );
         delay.note_message(&copy(), 200);
         assert!(delay.take_due(true));
     }

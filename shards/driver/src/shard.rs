@@ -30,6 +30,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use rondo_protocol::causality::{ActorId, Hlc};
@@ -68,7 +69,9 @@ use crate::limits::IDLE_TICK_INTERVAL;
 use crate::log_tasks::LogState;
 use crate::maintenance::Maintenance;
 use crate::output::{Output, Outputs};
+use crate::overwrites::Floor;
 use crate::peers::{Introduction, LINK_LOOK_INTERVAL};
+use crate::shortcuts::Shortcut;
 use crate::write_throttle::WriteThrottle;
 
 /// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
@@ -85,6 +88,9 @@ pub struct Shard {
     pub(crate) log: LogState,
     pub(crate) throttle: WriteThrottle,
     pub(crate) checkpoint: Checkpoint,
+    pub(crate) floor: Floor,
+    /// The epoch of the compression settings that the store has.
+    pub(crate) compression_epoch: Arc<AtomicU64>,
     pub(crate) disk: DiskHealth,
     pub(crate) room: Room,
     pub(crate) jobs: Jobs,
@@ -117,6 +123,8 @@ pub struct Shard {
     pub(crate) follow_ups: VecDeque<Event>,
     /// The objects appended to the log, recorded for tests. `None` until [`Shard::watch_appends`] starts the recording.
     appends: Option<Vec<(ObjectKey, EncodedObject)>>,
+    /// `None` until [`Shard::take_shortcuts`] starts the recording.
+    pub(crate) shortcuts: Option<Vec<Shortcut>>,
 }
 
 /// The settings and recovered state from which a shard is built.
@@ -161,6 +169,8 @@ pub struct StoreCounters {
     pub store_failures: u64,
     /// Reads that the sorted store could not answer.
     pub lookup_failures: u64,
+    /// Copies from peers that were taken as later than the object on the disk, without reading it.
+    pub blind_overwrites: u64,
 }
 
 impl Shard {
@@ -200,6 +210,8 @@ impl Shard {
             log: LogState::default(),
             throttle: WriteThrottle::default(),
             checkpoint: Checkpoint { finished_at: now, ..Checkpoint::default() },
+            floor: Floor::default(),
+            compression_epoch: Arc::default(),
             disk: DiskHealth::default(),
             room: Room::default(),
             jobs: Jobs::new(index, &manifest, directory),
@@ -225,8 +237,10 @@ impl Shard {
             effects: Effects::new(),
             follow_ups: VecDeque::new(),
             appends: None,
+            shortcuts: None,
         };
         shard.notify_horizon();
+        shard.notify_compression();
         shard
     }
 
@@ -278,6 +292,7 @@ impl Shard {
     /// Runs timeouts and periodic work. Call it every few milliseconds or at [`Shard::next_tick`], and call
     /// [`Shard::end_turn`] afterwards.
     pub fn tick(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
+        self.floor.begin(now, self.core.latest_time());
         self.take_look(now, look, out);
         self.wake(now, out);
         self.look_at_links(now, out);
@@ -318,7 +333,7 @@ impl Shard {
         self.notify_overload(now, out);
         self.begin_gets(now, out);
         self.cold_reads.flush(out);
-        self.bulk.flush(out);
+        self.bulk.flush(self.store.committed_lsn(), out);
         self.relieve_disk(now);
         self.begin_checkpoint_if_due(now, out);
         self.jobs.begin(self.store.wounds(), out);
@@ -436,7 +451,7 @@ impl Shard {
                 self.scan(ticket, &ranges, whole, Some(since), None);
             }
             Effect::Ingest { objects } => self.ingest(objects),
-            Effect::Import { chunks } => self.import(now, chunks),
+            Effect::Import { chunks, time_max } => self.import(now, chunks, time_max),
             Effect::DropRanges { ranges, upto } => self.drop_ranges(ranges, upto),
             Effect::Export { ticket, tokens, keyspaces, bytes_max } => {
                 self.export(ticket, *tokens, &keyspaces, bytes_max)

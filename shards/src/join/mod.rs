@@ -25,7 +25,7 @@ use flume::{Receiver, Sender};
 use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_protocol::ring::{RingNode, VNodeBits, bits_for_even_shards};
-use rondo_protocol::topology::{Member, Topology};
+use rondo_protocol::topology::{CompressedKeyspace, Member, Topology};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 use rondo_storage::{Identity, disk_number};
 
@@ -97,7 +97,9 @@ fn found(config: &NodeConfig, cluster_id: Option<u64>, members: Vec<Member>) -> 
     let cluster = (cluster_id.unwrap_or_default(), config.cluster.as_str());
     let access = if config.cluster_keys.is_some() { Access::closed() } else { Access::default() };
     let topology = Topology::found(cluster, founding_bits(config, &members), members, config.keyspaces.clone(), access);
-    topology.map_err(|error| error.to_string())
+    let topology = topology.map_err(|error| error.to_string())?;
+    let compressed = |name: &String| CompressedKeyspace { name: name.clone(), since: topology.epoch };
+    Ok(Topology { compressed: config.compressed.iter().map(compressed).collect(), ..topology })
 }
 
 /// Chooses the number of virtual nodes for a new cluster, assuming that all members have as many shards as this node.

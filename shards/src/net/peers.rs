@@ -55,6 +55,8 @@ pub(super) struct Dial {
 struct LinkSocket {
     socket: Rc<Socket>,
     peer: PeerShard,
+    /// True if the peer is in another rack than this node.
+    crosses_racks: bool,
     /// Bytes received so far of a message that has not fully arrived.
     received: BytesMut,
 }
@@ -130,7 +132,7 @@ impl Reactor {
     }
 
     fn send_message(&mut self, link: Ticket, epoch: u64, message: &PeerMessage) {
-        let Some(LinkSocket { socket, peer, .. }) = self.peers.sockets.get(&link) else { return };
+        let Some(LinkSocket { socket, peer, crosses_racks, .. }) = self.peers.sockets.get(&link) else { return };
         if !socket.has_room() {
             self.counters.outbox_drops += 1;
             return self.driver.message_lost(self.now, link, message);
@@ -143,6 +145,9 @@ impl Reactor {
             encode_envelope(version, stamp, &clock, message, out);
             bytes = out.len() - before;
         });
+        if *crosses_racks {
+            self.counters.cross_rack_bytes += bytes as u64;
+        }
         if matches!(message, PeerMessage::Gossip { .. }) {
             self.counters.gossip_bytes += bytes as u64;
         }
@@ -157,10 +162,18 @@ impl Reactor {
     /// caller must spawn the task that reads from the returned `Source`.
     pub(super) fn add_link(&mut self, link: Ticket, peer: PeerShard, socket: Rc<Socket>, received: &[u8]) -> Source {
         self.peers.troubles.remove(&peer);
-        self.peers.sockets.insert(link, LinkSocket { socket, peer, received: BytesMut::new() });
+        let crosses_racks = self.driver.view().is_in_other_rack(peer.node);
+        self.peers.sockets.insert(link, LinkSocket { socket, peer, crosses_racks, received: BytesMut::new() });
         self.peers.room(link).extend_from_slice(received);
         self.on_link_bytes(link);
         Source::Link(link)
+    }
+
+    /// Finds the links to other racks again, after the view has changed.
+    pub(crate) fn note_racks(&mut self) {
+        for link in self.peers.sockets.values_mut() {
+            link.crosses_racks = self.driver.view().is_in_other_rack(link.peer.node);
+        }
     }
 
     /// Handles the bytes that a peer has sent.

@@ -293,6 +293,11 @@ impl Node {
         });
     }
 
+    /// Makes a shard verify the compression dictionaries in its files, and rewrite the files with damaged ones.
+    pub fn check_dictionaries(&self, shard: ShardIndex) {
+        self.mesh.run(shard, WaitForRoom::Always, |reactor| reactor.drive(|driver, _, _| driver.check_dictionaries()));
+    }
+
     /// The channel that reports shards that end unexpectedly.
     pub fn failures(&self) -> &flume::Receiver<ShardFailure> {
         &self.failures

@@ -290,5 +290,6 @@ impl Reactor {
         self.clients.await_keyspaces(&view.keyspaces, &self.driver.view().keyspaces);
         self.clients.set_users(&view.access, self.now.instant);
         self.drive(|driver, now, out| driver.adopt(now, view, out));
+        self.note_racks();
     }
 }

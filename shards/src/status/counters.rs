@@ -11,6 +11,8 @@ pub struct IoCounters {
     pub client_bytes_out: u64,
     pub peer_bytes_in: u64,
     pub peer_bytes_out: u64,
+    /// Bytes of the messages to members in other racks, without the overhead of TLS.
+    pub cross_rack_bytes: u64,
     /// The number of connections closed without a reply. Either too many arrived at the same time, or the inbox of the
     /// requested shard was full.
     pub connections_refused: u64,

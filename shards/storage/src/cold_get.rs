@@ -20,7 +20,7 @@
 use crate::filter::KeyFilter;
 use crate::limits::{COLD_RESTARTS_MAX, COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
 use crate::planted::{StorageBug, is_planted};
-use crate::runs::{Kind, key_of, length_of, parse_record};
+use crate::runs::{DictionaryTable, Kind, codec_of, key_of, length_of, parse_record};
 use crate::sorted_store::{Stored, split_stored_key};
 use crate::store_worker::ColdRead;
 use bytes::Bytes;
@@ -38,6 +38,7 @@ pub(crate) trait RunFile: Send + Sync {
     fn head_bytes(&self) -> u64;
     fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
     fn decrypt(&self, offset: u64, pages: &mut [u8]);
+    fn dictionaries(&self) -> &DictionaryTable;
 }
 
 /// A request to read whole pages from a file. It keeps the file open.
@@ -150,8 +151,11 @@ impl ColdGet {
                 Err(_) => return ColdStep::Slow,
                 Ok(_) if order.is_lt() => {}
                 Ok(_) if order.is_gt() => break,
-                Ok((Kind::Object, lsn, object)) => {
-                    return ColdStep::Done(Some(Stored { object: Bytes::copy_from_slice(object), lsn }));
+                Ok((Kind::Object, lsn, payload)) => {
+                    // The store thread takes an object that would be too large for a window without compression.
+                    let object = file.dictionaries().expand(codec_of(bytes), payload, COLD_WINDOW_BYTES_MAX as usize);
+                    let done = |object| ColdStep::Done(Some(Stored { object: Bytes::from(object), lsn }));
+                    return object.map_or(ColdStep::Slow, done);
                 }
                 Ok((Kind::Removed, ..)) => return ColdStep::Done(None),
                 Ok((Kind::Lost, ..)) => return ColdStep::Slow,

@@ -66,7 +66,7 @@ pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Take
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
 pub use filter::KeyFilter;
 pub use job_progress::JobProgress;
-pub use limits::{RunLimits, StoreLimits, WalLimits};
+pub use limits::{DictionaryLimits, RunLimits, StoreLimits, WalLimits};
 pub use manifest::Manifest;
 pub use memtable::FrozenMemtable;
 pub use node_dir::{
@@ -78,8 +78,8 @@ pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
 pub use runs::{
-    Accept, Compacted, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork, RunDisk, RunStore,
-    SharedDevice, token_span,
+    Accept, Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
+    DeviceWork, RunDisk, RunStore, SharedDevice, token_span,
 };
 pub use scan::{Scan, Scanned};
 pub use set_aside::{SetAside, is_set_aside, set_aside};

@@ -298,7 +298,45 @@ pub struct RunLimits {
     /// The size, in bytes, of one block (*stretch*) of a sorted file's full key index. If the file has no sparse index,
     /// a key lookup reads one such block.
     pub stretch_bytes: usize,
+    pub dictionaries: DictionaryLimits,
 }
+
+/// The sizes that govern the training of compression dictionaries, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DictionaryLimits {
+    /// The size of a dictionary; at most [`DICTIONARY_BYTES`].
+    pub dictionary_bytes: usize,
+    /// The objects from which a dictionary is trained and tested.
+    pub sample_bytes: usize,
+    /// The objects that are compressed between two trainings of a keyspace, whose values may change in shape.
+    pub training_interval_bytes: u64,
+}
+
+impl DictionaryLimits {
+    /// A training takes about 0.1 s, which is a hundredth of the time for compressing one interval.
+    pub const DEFAULT: DictionaryLimits = DictionaryLimits {
+        dictionary_bytes: DICTIONARY_BYTES,
+        sample_bytes: 512 << 10,
+        training_interval_bytes: 1 << 30,
+    };
+}
+
+/// The largest compression dictionary, in bytes. It stays in the processor's cache between gets.
+pub const DICTIONARY_BYTES: usize = 16 << 10;
+/// The zstd level. Higher ones save little on objects of 1 KB.
+pub const COMPRESSION_LEVEL: i32 = 3;
+/// A smaller object is never compressed: 48 of its bytes are its version, and a frame adds 14.
+pub const COMPRESSED_OBJECT_BYTES_MIN: usize = 96;
+/// The most bytes of one object among the samples for a dictionary.
+pub const SAMPLE_BYTES_MAX: usize = 8 << 10;
+/// The most keyspaces for which the writer of one run collects samples at the same time.
+pub const SAMPLED_KEYSPACES_MAX: usize = 4;
+/// The most keyspaces of a shard that have a dictionary. Further ones are compressed without one.
+pub const STORE_DICTIONARIES_MAX: usize = 32;
+/// The most dictionaries in one run: the current ones, and as many former ones.
+pub const RUN_DICTIONARIES_MAX: usize = 2 * STORE_DICTIONARIES_MAX;
+/// The longest dictionary table of a run, in bytes: its dictionaries, and the names of all keyspaces.
+pub const DICTIONARY_TABLE_BYTES_MAX: usize = 2 << 20;
 
 impl RunLimits {
     /// Returns the size, in bytes, below which compaction treats all sorted files as equally large, because merging
@@ -310,7 +348,12 @@ impl RunLimits {
 
 impl Default for RunLimits {
     fn default() -> RunLimits {
-        RunLimits { piece_bytes: 512 << 20, runs_merged: 12, stretch_bytes: 8 << 10 }
+        RunLimits {
+            piece_bytes: 512 << 20,
+            runs_merged: 12,
+            stretch_bytes: 8 << 10,
+            dictionaries: DictionaryLimits::DEFAULT,
+        }
     }
 }
 

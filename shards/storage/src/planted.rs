@@ -81,6 +81,16 @@ pub enum StorageBug {
     MemoryHighIgnored,
     /// Planted bug: deletes stay in the memtable until further writes fill it, so an idle shard frees no space.
     IdleShardKeepsDeletes,
+    /// Planted bug: a replica answers that a cursor covers a key without asking the filters of its young runs.
+    YoungRunsSkipped,
+    /// Planted bug: a merged run counts as old as its oldest input, so that a cursor seems to cover it.
+    MergedRunLooksOld,
+    /// Planted bug: a merge that only copies compressed records leaves their dictionary out.
+    MergeDropsDictionary,
+    /// Planted bug: the key index of a run has the digest of the compressed bytes.
+    DigestOfCompressedBytes,
+    /// Planted bug: a keyspace takes over the dictionary of a dropped keyspace with the same name.
+    DictionaryOutlivesKeyspace,
 }
 
 #[cfg(feature = "planted")]

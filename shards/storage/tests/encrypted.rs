@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod compression;
 mod crash_states;
 #[expect(dead_code, reason = "the other suites use the rest")]
 mod engines;

@@ -1,15 +1,13 @@
 //! Golden files of a shard: the exact bytes that this version writes and must continue to read.
 //!
-//! A golden file has a line for each sixteen bytes that are not all zero, and its length at the end. To regenerate them
-//! for a new format version (the old ones stay, under their own names):
+//! To regenerate them for a new format version (the old ones stay, under their own names):
 //! `RONDO_GOLDEN=write cargo test -p rondo-storage --test storage golden::`.
 
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
 use rondo_storage::{LogRecord, Lsn, MemorySortedStore, RunStore, SortedEntry, write_checkpoint};
-use std::fs;
-use std::path::PathBuf;
 
+use crate::support::golden::{golden, to_text};
 use crate::support::traced::TracedDisk;
 use crate::support::{Seen, Shard, small_options};
 
@@ -58,35 +56,6 @@ fn beside_runs() -> TracedDisk {
     }
     store.compact().expect("counted");
     disk
-}
-
-fn golden(name: &str, bytes: &[u8]) -> Vec<u8> {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
-    if std::env::var("RONDO_GOLDEN").is_ok_and(|change| change == "write") {
-        fs::write(&path, to_text(bytes)).expect("written");
-    }
-    let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    from_text(&text)
-}
-
-fn to_text(bytes: &[u8]) -> String {
-    let rows = bytes.chunks(16).enumerate().filter(|(_, row)| row.iter().any(|byte| *byte != 0));
-    let lines = rows.map(|(place, row)| {
-        let hex: String = row.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{:08x} {hex}\n", place * 16)
-    });
-    lines.collect::<String>() + &format!("{:08x}\n", bytes.len())
-}
-
-fn from_text(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for line in text.lines() {
-        let (at, hex) = line.split_once(' ').unwrap_or((line, ""));
-        bytes.resize(usize::from_str_radix(at, 16).expect("an offset"), 0);
-        let pairs = (0..hex.len() / 2).map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).expect("a byte"));
-        bytes.extend(pairs);
-    }
-    bytes
 }
 
 #[test]

@@ -4,6 +4,7 @@
 extern crate rondo_time_limit;
 
 mod backup;
+mod compression;
 mod crash_states;
 mod disk_health;
 mod each_file;

@@ -7,12 +7,14 @@ use crate::support::{Dice, stride};
 use bytes::Bytes;
 use rondo_storage::testing::{BackupChain, table_of};
 use rondo_storage::{
-    Compacted, Lsn, MemorySortedStore, PageLimits, RunLimits, RunStore, SortedEntry, SortedStore, write_checkpoint,
+    Compacted, DictionaryLimits, Lsn, MemorySortedStore, PageLimits, RunLimits, RunStore, SortedEntry, SortedStore,
+    write_checkpoint,
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-const LIMITS: RunLimits = RunLimits { piece_bytes: 40_000, runs_merged: 4, stretch_bytes: 300 };
+const LIMITS: RunLimits =
+    RunLimits { piece_bytes: 40_000, runs_merged: 4, stretch_bytes: 300, dictionaries: DictionaryLimits::DEFAULT };
 const KEYS: u64 = 256;
 const ROUTED: &[u8] = b"key";
 

@@ -49,6 +49,7 @@ pub(crate) fn free_address() -> SocketAddr {
 pub(crate) fn config(name: &str, address: SocketAddr, join: &[SocketAddr], data: &Path, shards: u16) -> NodeConfig {
     let copies = join.len().max(1).try_into().expect("few nodes");
     NodeConfig {
+        compressed: Vec::new(),
         program: "test",
         name: name.to_owned(),
         rack: format!("rack-{name}"),

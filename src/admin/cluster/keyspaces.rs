@@ -12,7 +12,8 @@ use crate::admin::{Refusal, refusal};
 use crate::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
 use crate::cli::text::ttl_word;
 use crate::config::keyspaces::{
-    is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word, quorum_word, with_defaults,
+    compression_word, is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word,
+    quorum_word, with_defaults,
 };
 
 /// Lists all keyspaces with their effective settings. Register (compare-and-set) keyspaces use strict majority quorums,
@@ -37,6 +38,7 @@ pub(super) fn keyspace_settings(topology: &Topology) -> Vec<KeyspaceSettings> {
             quorum: quorum_word(quorum).to_owned(),
             ttl: ttl_word(*ttl),
             ttl_max: ttl_word(*ttl_max),
+            compression: Some(compression_word(topology.is_compressed(name)).to_owned()),
             unknown: Map::new(),
         }
     };

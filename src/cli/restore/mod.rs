@@ -153,7 +153,7 @@ fn restore_keys(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
     let keyspace = Keyspace { name: new_name.clone(), ..settings.keyspace(name)?.clone() };
     let client = arguments.target.connect()?;
     if client.routing().keyspaces().iter().all(|known| known.name != *new_name) {
-        restore_keyspace(&arguments.find_admin()?, keyspace, false)?;
+        restore_keyspace(&arguments.find_admin()?, keyspace, settings.is_compressed(name), false)?;
     }
     put::restore(client, chains, &Selection::One { name, new_name }, arguments)
 }

@@ -70,6 +70,10 @@ impl Settings {
         })
     }
 
+    pub(super) fn is_compressed(&self, keyspace: &str) -> bool {
+        self.saved.compressed.iter().any(|name| name == keyspace)
+    }
+
     /// If the backup contains users, prints a note that they are restored only with `--cluster`.
     pub(super) fn mention_users(&self) {
         let users = self.saved.access.users.len();
@@ -94,11 +98,10 @@ impl Destination {
     /// existing keyspaces.
     pub(super) fn restore_keyspaces(&self, settings: &Settings) -> Result<(), Failure> {
         let replaces = self.is_new && settings.is_complete;
-        settings
-            .saved
-            .keyspaces
-            .iter()
-            .try_for_each(|keyspace| restore_keyspace(&self.admin, keyspace.clone(), replaces))
+        let restore = |keyspace: &Keyspace| {
+            restore_keyspace(&self.admin, keyspace.clone(), settings.is_compressed(&keyspace.name), replaces)
+        };
+        settings.saved.keyspaces.iter().try_for_each(restore)
     }
 
     /// Connects to the cluster with the login from the environment. If that fails and the cluster requires a login,
@@ -166,9 +169,15 @@ impl Destination {
 }
 
 /// Creates the keyspace if it is missing. If it exists and `replaces` is set, overwrites its settings.
-pub(super) fn restore_keyspace(admin: &AdminAddress, keyspace: Keyspace, replaces: bool) -> Result<(), Failure> {
-    let answer =
-        send(admin, &ClusterSettings { keyspaces: vec![keyspace], ..ClusterSettings::default() }, replaces, false)?;
+pub(super) fn restore_keyspace(
+    admin: &AdminAddress,
+    keyspace: Keyspace,
+    is_compressed: bool,
+    replaces: bool,
+) -> Result<(), Failure> {
+    let compressed = Vec::from_iter(is_compressed.then(|| keyspace.name.clone()));
+    let part = ClusterSettings { keyspaces: vec![keyspace], compressed, ..ClusterSettings::default() };
+    let answer = send(admin, &part, replaces, false)?;
     answer
         .keyspaces
         .iter()

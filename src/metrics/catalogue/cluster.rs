@@ -44,6 +44,11 @@ pub(super) const PEERS: &[Family] = &[
         Shard(|s| s.report.counters.outbox_drops),
     ),
     counter(
+        "rondo_cross_rack_sent_bytes_total",
+        "Bytes of messages sent to members in other racks, without the headers of TLS and TCP",
+        Shard(|s| s.report.counters.cross_rack_bytes),
+    ),
+    counter(
         "rondo_gossip_sent_bytes_total",
         "Bytes of gossip sent to other members",
         Shard(|s| s.report.counters.gossip_bytes),
@@ -208,6 +213,26 @@ pub(super) const REPAIR: &[Family] = &[
         "rondo_repair_cursor_misses_total",
         "Objects that a full comparison fetched although a cursor covered them; should be 0",
         Shard(|s| s.stats.cursor_misses),
+    ),
+    counter(
+        "rondo_covered_reads_total",
+        "Answers by which a replica confirmed this node's copy from its filters, without reading its disk",
+        Shard(|s| s.stats.reads_covered),
+    ),
+    counter(
+        "rondo_cover_checks_total",
+        "Such answers for which the replica also sent its copy, as a sample",
+        Shard(|s| s.stats.covers_checked),
+    ),
+    counter(
+        "rondo_cover_misses_total",
+        "Samples in which the replica had a write that this node lacked; should be 0",
+        Shard(|s| s.stats.cover_misses),
+    ),
+    counter(
+        "rondo_blind_overwrites_total",
+        "Writes from other replicas that were stored without reading the old object from the disk",
+        Shard(|s| s.report.storage.blind_overwrites),
     ),
     counter(
         "rondo_repair_scanned_keys_total",

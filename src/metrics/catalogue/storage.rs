@@ -5,7 +5,7 @@ use rondo_shards::DiskCondition;
 use super::{counter, gauge, histogram};
 use crate::metrics::family::Family;
 use crate::metrics::family::Read::{Each, Node, Shard, Words};
-use crate::metrics::readings::keyspace_counts;
+use crate::metrics::readings::{compression_ratios, keyspace_counts};
 
 pub(super) const LOG: &[Family] = &[
     histogram(
@@ -168,6 +168,11 @@ pub(super) const KEYSPACES: &[Family] = &[
         "rondo_keyspace_bytes",
         "Bytes of the keys and newest objects that this node stores, tombstones included; an estimate for large keyspaces",
         Each(&["keyspace"], |scrape, samples| keyspace_counts(scrape, samples, |count| count.bytes)),
+    ),
+    gauge(
+        "rondo_keyspace_compression_ratio",
+        "Bytes of the objects in this node's data files for each byte that they take there; 1 without compression",
+        Each(&["keyspace"], compression_ratios),
     ),
     gauge(
         "rondo_catalogue_complete",

@@ -50,6 +50,10 @@ impl Version {
         bytes[..4].copy_from_slice(&self.key.to_le_bytes());
         bytes[4..HEAD_BYTES].copy_from_slice(&self.number.to_le_bytes());
         dice.fill_bytes(&mut bytes[HEAD_BYTES..]);
+        // Half of the values compress.
+        if dice.random() {
+            bytes[HEAD_BYTES..].iter_mut().for_each(|byte| *byte &= 0x0f);
+        }
         Bytes::from(bytes)
     }
 }

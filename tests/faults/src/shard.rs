@@ -15,6 +15,7 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use rondo_protocol::ticket::Origin;
+use rondo_protocol::topology::CompressedKeyspace;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
@@ -57,11 +58,13 @@ fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The view of a single-node cluster with one last-write-wins keyspace.
+/// The view of a single-node cluster with one compressed last-write-wins keyspace.
 fn view() -> Result<ClusterView, String> {
     let bits = VNodeBits::new(VNODE_BITS).ok_or("a ring of no size")?;
     let ring = Ring::lay_out(bits, vec![RingNode::new(NAME, "rack")]).map_err(text)?;
-    Ok(ClusterView::new(1, 1, NodeId::of_name(NAME), ring, vec![Keyspace::new("default", 1, ConflictPolicy::Lww)]))
+    let keyspaces = vec![Keyspace::new("default", 1, ConflictPolicy::Lww)];
+    let compressed = vec![CompressedKeyspace { name: "default".to_owned(), since: 1 }];
+    Ok(ClusterView { compressed, ..ClusterView::new(1, 1, NodeId::of_name(NAME), ring, keyspaces) })
 }
 
 impl DrivenShard {

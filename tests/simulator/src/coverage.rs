@@ -33,6 +33,9 @@ pub struct Coverage {
     /// Reads of sorted runs on behalf of gets. `pieces_merged` counts the pieces written by compaction.
     pub device_reads: u64,
     pub pieces_merged: u64,
+    /// Covered answers that counted towards a quorum, and overwrites without a look-up. All were checked.
+    pub covered_reads: u64,
+    pub blind_overwrites: u64,
     /// Recoveries that replayed at least one record.
     pub recoveries: u64,
     /// Requests that a core forwarded to a replica.
@@ -115,6 +118,8 @@ impl Coverage {
         self.checkpoints += other.checkpoints;
         self.device_reads += other.device_reads;
         self.pieces_merged += other.pieces_merged;
+        self.covered_reads += other.covered_reads;
+        self.blind_overwrites += other.blind_overwrites;
         self.recoveries += other.recoveries;
         self.forwards += other.forwards;
         self.mismatches += other.mismatches;
@@ -178,6 +183,9 @@ impl Coverage {
         if self.device_reads == 0 || self.pieces_merged == 0 {
             return empty(format!("no get read a run, or no run was merged, in {} runs", self.runs));
         }
+        if self.covered_reads == 0 || self.blind_overwrites == 0 {
+            return empty(format!("no answer was covered, or no overwrite skipped its look-up, in {} runs", self.runs));
+        }
         if self.expired == 0 {
             return empty(format!("no read came after the time of a value in {} runs", self.runs));
         }
@@ -233,6 +241,7 @@ impl fmt::Display for Coverage {
             self.feed_events, self.feed_resumes, self.feed_resets
         )?;
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
+        writeln!(f, "{} covered answers, {} overwrites without a look-up", self.covered_reads, self.blind_overwrites)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         writeln!(f, "{} losses of stored data that excused nothing", self.survivable_losses)?;
         write!(f, "runs that reached rare branches:")?;
@@ -260,6 +269,8 @@ mod tests {
             sends_delayed: 1,
             device_reads: 1,
             pieces_merged: 1,
+            covered_reads: 1,
+            blind_overwrites: 1,
             expired: 1,
             watch_events: 1,
             watch_currents: 1,

@@ -80,6 +80,10 @@ pub enum Fault {
     Replace { old: Seat, new: Seat },
     /// Changes the N of a keyspace.
     Replicas { keyspace: String, copies: u8 },
+    /// Turns the compression of a keyspace on or off.
+    Compress { keyspace: String, is_on: bool },
+    /// The node pulls the changes of the workload's keys ahead of time, which advances its repair cursors.
+    Pull { node: Seat },
     /// Drops a test keyspace with all its keys, or creates it again.
     RenewKeyspace,
     /// Adds or removes a user, while an unauthorized node tries to join.
@@ -201,6 +205,8 @@ pub enum FaultKind {
     OldPeer,
     /// A small limit cut an answer of repair short.
     SmallLimits,
+    /// The compression of a keyspace was turned on or off.
+    Compression,
 }
 
 impl fmt::Display for Seat {
@@ -250,6 +256,10 @@ impl fmt::Display for Fault {
             Fault::SetRack { node, rack } => write!(f, "set-rack {node} {rack}"),
             Fault::Replace { old, new } => write!(f, "replace {old} {new}"),
             Fault::Replicas { keyspace, copies } => write!(f, "replicas {keyspace} {copies}"),
+            Fault::Compress { keyspace, is_on } => {
+                write!(f, "compress {keyspace} {}", if *is_on { "on" } else { "off" })
+            }
+            Fault::Pull { node } => write!(f, "pull {node}"),
             Fault::RenewKeyspace => write!(f, "renew-keyspace"),
             Fault::ChangeUsers => write!(f, "change-users"),
             Fault::Abort => write!(f, "abort"),
@@ -306,6 +316,10 @@ impl Fault {
             ("replicas", [keyspace, copies]) => {
                 Ok(Fault::Replicas { keyspace: (*keyspace).to_owned(), copies: number(copies)? })
             }
+            ("compress", [keyspace, word @ ("on" | "off")]) => {
+                Ok(Fault::Compress { keyspace: (*keyspace).to_owned(), is_on: *word == "on" })
+            }
+            ("pull", [node]) => Ok(Fault::Pull { node: seat(node)? }),
             ("renew-keyspace", []) => Ok(Fault::RenewKeyspace),
             ("change-users", []) => Ok(Fault::ChangeUsers),
             ("abort", []) => Ok(Fault::Abort),
@@ -394,6 +408,9 @@ mod tests {
             "set-rack n1 r2",
             "replace n1 n4",
             "replicas lww 5",
+            "compress lww on",
+            "compress lww off",
+            "pull n1",
             "renew-keyspace",
             "change-users",
             "abort",

@@ -222,10 +222,11 @@ impl History {
     }
 
     /// The value that the put `id` writes: its id, then bytes derived from it, so that a corrupted value matches no
-    /// write.
+    /// write. Three values in four compress.
     pub fn value_of(id: OpId, value_bytes: usize) -> Bytes {
         let number = (id.0 as u64).to_le_bytes();
-        let filler = (8..value_bytes.max(8)).map(|place| (id.0.wrapping_mul(31) + place * 7) as u8);
+        let period = if id.0.is_multiple_of(4) { 256 } else { 23 };
+        let filler = (8..value_bytes.max(8)).map(|place| ((id.0.wrapping_mul(31) + place * 7) % period) as u8);
         number.into_iter().chain(filler).collect()
     }
 

@@ -99,6 +99,9 @@ enum Command {
         /// The scenario files.
         #[arg(required = true)]
         files: Vec<PathBuf>,
+        /// Plant the bug of this name.
+        #[arg(long, value_parser = bug_named)]
+        plant: Option<Bug>,
         /// Show the end of the trace if a scenario fails.
         #[arg(long)]
         trace: bool,
@@ -110,7 +113,7 @@ fn main() -> ExitCode {
         Command::Run { seeds, from, jobs, with, verbose, trace, tail } => {
             run(from..from + seeds, &with, jobs.max(1), verbose, trace.then_some(tail))
         }
-        Command::Planted { .. } if !cfg!(feature = "planted") => {
+        Command::Planted { .. } | Command::Scenario { plant: Some(_), .. } if !cfg!(feature = "planted") => {
             eprintln!("this build has no planted bugs: cargo simulate planted");
             ExitCode::from(2)
         }
@@ -120,7 +123,10 @@ fn main() -> ExitCode {
             objective(events, if quick { Scale::QUICK } else { Scale::FULL }, seed)
         }
         Command::Gossip { members, seed } => gossip(&members, seed),
-        Command::Scenario { files, trace } => scenarios(&files, trace),
+        Command::Scenario { files, plant, trace } => {
+            plant.into_iter().for_each(Bug::plant);
+            scenarios(&files, trace)
+        }
     }
 }
 
@@ -291,6 +297,11 @@ fn gossip(members: &[usize], seed: u64) -> ExitCode {
         }
     }
     code
+}
+
+fn bug_named(name: &str) -> Result<Bug, &'static str> {
+    let bug = Bug::ALL.into_iter().find(|bug| bug.name().eq_ignore_ascii_case(name));
+    bug.ok_or("no bug has that name; `planted` lists them")
 }
 
 fn scenarios(files: &[PathBuf], trace: bool) -> ExitCode {

@@ -38,6 +38,14 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     while (profile.clones || profile.rolls_back) && at < end {
         at = draw_copy(profile, random, at, &mut script);
     }
+    if profile.compresses {
+        draw_compression(random, end, &mut script);
+    }
+    let mut at = Instant(0);
+    while let Some(gap) = profile.pull_gap.filter(|_| at < end) {
+        at = at + random.time(MILLI, gap);
+        script.push(Step { at, fault: Fault::Pull { node: Seat(random.index(profile.shards.len())) } });
+    }
     script.sort_by_key(|step| step.at);
     script.retain(|step| step.at < end);
     script
@@ -181,6 +189,17 @@ fn draw_copy(profile: &Profile, random: &mut Random, after: Instant, script: &mu
     at = at + random.time(MILLI, MILLI * 500);
     add(at, Fault::Start { nodes });
     at
+}
+
+/// Turns compression on early for each keyspace, and then on and off.
+fn draw_compression(random: &mut Random, end: Instant, script: &mut Vec<Step>) {
+    for keyspace in ["lww", "siblings", "registers", "passing"] {
+        let (mut at, mut is_on) = (Instant(0) + random.time(MILLI * 20, MILLI * 400), true);
+        while at < end {
+            script.push(Step { at, fault: Fault::Compress { keyspace: keyspace.to_owned(), is_on } });
+            (at, is_on) = (at + random.time(MILLI * 300, MILLI * 6000), random.happens(Permille(700)));
+        }
+    }
 }
 
 fn draw_kind(weights: &StepWeights, random: &mut Random) -> Option<FaultKind> {

@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 103] = [
+    pub const ALL: [Bug; 113] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -132,6 +132,12 @@ impl Bug {
         Bug::Protocol(ProtocolBug::NoShedding),
         Bug::Protocol(ProtocolBug::EqualShares),
         Bug::Protocol(ProtocolBug::NoFairShare),
+        Bug::Protocol(ProtocolBug::CursorTakenAtHedge),
+        Bug::Protocol(ProtocolBug::CoverCountsWithoutOwnCopy),
+        Bug::Protocol(ProtocolBug::CoverIgnoresLineage),
+        Bug::Protocol(ProtocolBug::FloorIgnored),
+        Bug::Protocol(ProtocolBug::FloorForgetsFill),
+        Bug::Protocol(ProtocolBug::FloorForgetsRestart),
         Bug::Storage(StorageBug::TornTailAccepted),
         Bug::Storage(StorageBug::SkipSync),
         Bug::Storage(StorageBug::RetryFailedSync),
@@ -151,6 +157,10 @@ impl Bug {
         Bug::Storage(StorageBug::FillBypassesCatalogue),
         Bug::Storage(StorageBug::OutdatedCatalogueCounts),
         Bug::Storage(StorageBug::BackgroundUnpaced),
+        Bug::Storage(StorageBug::YoungRunsSkipped),
+        Bug::Storage(StorageBug::MergedRunLooksOld),
+        Bug::Storage(StorageBug::MergeDropsDictionary),
+        Bug::Storage(StorageBug::DigestOfCompressedBytes),
     ];
 
     pub fn name(self) -> String {
@@ -403,6 +413,17 @@ impl Bug {
                 profile.follow_rare_writes([(FaultKind::Stall, 1)]);
                 (profile.sweep_interval, profile.workload.deletes) = (MILLI * 50, Permille(500));
             }
+            Bug::Storage(StorageBug::YoungRunsSkipped | StorageBug::MergedRunLooksOld) => profile.cover_often([]),
+            Bug::Protocol(ProtocolBug::FloorForgetsRestart) => profile.cover_often([(FaultKind::Crash, 1)]),
+            Bug::Protocol(ProtocolBug::FloorIgnored) => {
+                profile.cover_often([]);
+                (profile.network.delay, profile.network.delay_max) = (Permille(150), MILLI * 400);
+                profile.network.reorder = Permille(500);
+            }
+            Bug::Storage(StorageBug::MergeDropsDictionary | StorageBug::DigestOfCompressedBytes) => {
+                (profile.steps, profile.is_cold, profile.compresses) = (StepWeights::default(), true, true);
+                (profile.workload.keys, profile.workload.value_bytes_max) = (20, 700);
+            }
             // They have stories, or are planted elsewhere.
             Bug::Protocol(_) | Bug::Storage(_) => {}
         }
@@ -430,6 +451,10 @@ impl Bug {
             Bug::Protocol(ProtocolBug::CursorOutlivesRollback) => {
                 story!("a_rollback_voids_the_cursors_of_other_replicas")
             }
+            Bug::Protocol(ProtocolBug::CursorTakenAtHedge) => story!("a_hedge_carries_no_cursor"),
+            Bug::Protocol(ProtocolBug::CoverCountsWithoutOwnCopy) => story!("a_covered_answer_needs_the_own_copy"),
+            Bug::Protocol(ProtocolBug::CoverIgnoresLineage) => story!("a_void_cursor_covers_nothing"),
+            Bug::Protocol(ProtocolBug::FloorForgetsFill) => story!("a_fill_raises_the_floor_for_overwrites"),
             Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),
             Bug::Protocol(ProtocolBug::MissingQuorumUnreported) => story!("status_knows_the_quorum_of_the_next_ring"),
             Bug::Protocol(ProtocolBug::PartitionUnreported) => story!("status_knows_of_a_cut_link"),
@@ -539,16 +564,32 @@ impl Bug {
                 | ProtocolBug::FeedTailGapIgnored
                 | ProtocolBug::NoReset,
             ) => violation.checker == "feed",
+            Bug::Protocol(
+                ProtocolBug::CursorTakenAtHedge
+                | ProtocolBug::CoverCountsWithoutOwnCopy
+                | ProtocolBug::CoverIgnoresLineage
+                | ProtocolBug::FloorIgnored
+                | ProtocolBug::FloorForgetsFill
+                | ProtocolBug::FloorForgetsRestart,
+            )
+            | Bug::Storage(StorageBug::YoungRunsSkipped | StorageBug::MergedRunLooksOld) => {
+                violation.checker == "shortcuts"
+            }
             Bug::Protocol(_) | Bug::Storage(_) => true,
+        }
+    }
+
+    /// Plants the bug for this thread.
+    pub fn plant(self) {
+        match self {
+            Bug::Protocol(bug) => protocol::plant(Some(bug)),
+            Bug::Storage(bug) => storage::plant(Some(bug)),
         }
     }
 
     /// Runs a seed with the bug planted.
     fn run_planted(self, seed: u64) -> Option<Violation> {
-        match self {
-            Bug::Protocol(bug) => protocol::plant(Some(bug)),
-            Bug::Storage(bug) => storage::plant(Some(bug)),
-        }
+        self.plant();
         let report = self.run(seed);
         protocol::plant(None);
         storage::plant(None);

@@ -61,6 +61,10 @@ pub struct Profile {
     /// Whether each start of a node draws the highest version of the peer protocol that it speaks.
     pub has_old_peers: bool,
     pub small_limits: Option<SmallLimits>,
+    /// Whether the compression of keyspaces is turned on and off.
+    pub compresses: bool,
+    /// The maximum time between two early pulls of some node. Without them, few cursors cover a write of the run.
+    pub pull_gap: Option<Duration>,
 }
 
 /// Limits that the few keys of a run can reach.
@@ -204,6 +208,8 @@ impl Profile {
             has_costs: false,
             has_old_peers: false,
             small_limits: None,
+            compresses: false,
+            pull_gap: None,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -241,6 +247,10 @@ impl Profile {
         if random.happens(Permille(200)) && self.survives_losses && !self.loses_nothing {
             self.roll_back();
         }
+        // Earlier versions cannot read a topology with compression.
+        self.compresses = random.happens(Permille(400)) && !self.has_old_peers;
+        // The other runs have none, because pulls could hide mistakes of hints and read repair.
+        self.pull_gap = random.happens(Permille(if self.is_cold { 500 } else { 100 })).then_some(MILLI * 150);
     }
 
     /// Rolls one directory back. Until that replica has caught up, a majority may lack a write. So no keys move, and no
@@ -263,6 +273,16 @@ impl Profile {
     pub fn follow_rare_writes<const N: usize>(&mut self, steps: [(FaultKind, u16); N]) {
         (self.steps, self.has_feeds, self.step_gap) = (StepWeights::of(steps), true, MILLI * 3000);
         (self.workload.keys, self.workload.pause) = (40, MILLI * 500);
+    }
+
+    /// Makes covered answers frequent: cold keys, early pulls, and lost messages, so that replicas differ.
+    pub fn cover_often<const N: usize>(&mut self, steps: [(FaultKind, u16); N]) {
+        (self.steps, self.is_cold, self.pull_gap) = (StepWeights::of(steps), true, Some(MILLI * 60));
+        (self.shards, self.joining, self.network.drop) = (vec![1; 3], 0, Permille(150));
+        let workload = &mut self.workload;
+        (workload.keys, workload.operations, workload.value_bytes_max) = (12, 1200, 2000);
+        (workload.writes, workload.default_level, workload.stray) = (Permille(250), Permille(1000), Permille(1000));
+        self.registers.operations = 0;
     }
 
     /// Enables changes of N. All clients then use majority quorums, because the meaning of a fixed count changes with
@@ -311,6 +331,8 @@ impl Profile {
             has_costs: false,
             has_old_peers: false,
             small_limits: None,
+            compresses: false,
+            pull_gap: None,
         }
     }
 
@@ -352,6 +374,7 @@ impl Profile {
             (FaultKind::LostFile, self.loses_files),
             (FaultKind::Cloned, self.clones),
             (FaultKind::RolledBack, self.rolls_back),
+            (FaultKind::Compression, self.compresses),
             (FaultKind::OldPeer, self.has_old_peers),
             (FaultKind::SmallLimits, self.small_limits.is_some()),
         ];

@@ -132,6 +132,7 @@ pub struct Output {
     pub adopted: Vec<Topology>,
     /// Objects appended to the log and the memtable.
     pub appended: Vec<(ObjectKey, EncodedObject)>,
+    pub shortcuts: Vec<rondo_driver::Shortcut>,
     /// Deletes that were taken though the disk was full.
     pub deletes_on_full: u64,
     /// Turns that ended with replication messages held back.
@@ -154,6 +155,7 @@ impl SimShard {
         let (writer, housekeeper) = ShardLog::resume(disk.clone(), &parts.recovered, limits).split(disk.clone());
         let mut driver = rondo_driver::Shard::new(parts);
         driver.watch_appends();
+        driver.take_shortcuts();
         let mut clients = Clients::new(place.shard, CONNECTIONS_MAX);
         clients.set_layout(driver.view().ring.bits(), shards);
         SimShard {
@@ -314,6 +316,12 @@ impl SimShard {
         self.go_on(now, output);
     }
 
+    /// Tells the idle clients that the node is stopping.
+    pub fn end_idle_clients(&mut self, now: Now, output: &mut Output) {
+        self.clients.end_idle(now.instant);
+        self.go_on(now, output);
+    }
+
     /// The number of connections closed because a client sent malformed data or was too slow.
     pub fn clients_ended(&self) -> u64 {
         self.clients.counters().malformed + self.clients.counters().slow
@@ -399,6 +407,7 @@ impl SimShard {
             output.told.push((client, bytes));
         }
         self.note_appends(output);
+        output.shortcuts.extend(self.driver.take_shortcuts());
     }
 
     fn perform_link(&mut self, now: Now, action: LinkAction) {

@@ -2,6 +2,7 @@
 //!
 //! Compaction has no thread here. The world calls it one step at a time, and each step is checked.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -9,8 +10,8 @@ use rondo_protocol::probe;
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::{BackupChain, locate};
 use rondo_storage::{
-    Accept, Compacted, FrozenMemtable, KeyFilter, Lsn, PageLimits, RunLimits, RunStore, SortedStore, SortedStoreError,
-    Stored, Wound,
+    Accept, Compacted, CompressedBytes, CompressionSettings, DictionaryLimits, FrozenMemtable, KeyFilter, Lsn,
+    PageLimits, RunLimits, RunStore, SortedStore, SortedStoreError, Stored, Wound,
 };
 
 use crate::checkers::runs::{self, Content};
@@ -18,7 +19,10 @@ use crate::disk::{CrashDamage, RunDirectory};
 use crate::profile::DiskMix;
 use crate::random::Random;
 
-const LIMITS: RunLimits = RunLimits { piece_bytes: 700, runs_merged: 3, stretch_bytes: 150 };
+const LIMITS: RunLimits =
+    RunLimits { piece_bytes: 700, runs_merged: 3, stretch_bytes: 150, dictionaries: DICTIONARY_LIMITS };
+const DICTIONARY_LIMITS: DictionaryLimits =
+    DictionaryLimits { dictionary_bytes: 200, sample_bytes: 300, training_interval_bytes: 20_000 };
 /// Memory for filters and fences in one life after the other: all that they need, a part of it, or none.
 const INDEX_BYTES: [usize; 4] = [usize::MAX, 1500, usize::MAX, 0];
 /// Checkpoints between two backups. Each bulk change is followed by one.
@@ -148,6 +152,8 @@ impl SharedStore {
         }
         if BACKUP_EVERY <= state.changes_since_backup {
             state.changes_since_backup = 0;
+            let content = state.content();
+            runs::check_digests(&state.runs, &content)?;
             let lost =
                 state.backups.back_up(&state.runs, &RunDirectory::default()).map_err(|error| error.to_string())?;
             runs::check_backup(&state.runs, &state.backups)?;
@@ -230,6 +236,19 @@ impl SortedStore for SharedStore {
     }
     fn set_full(&mut self, is_full: bool) {
         self.state().runs.set_full(is_full);
+    }
+    fn set_compression(&mut self, settings: CompressionSettings) {
+        let mut state = self.state();
+        state.is_compaction_due = true;
+        state.runs.set_compression(settings);
+    }
+    fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
+        self.state().runs.compressed_bytes()
+    }
+    fn check_dictionaries(&mut self) {
+        let mut state = self.state();
+        state.is_compaction_due = true;
+        state.runs.check_dictionaries();
     }
     fn losses(&self) -> Vec<Wound> {
         self.state().runs.losses()

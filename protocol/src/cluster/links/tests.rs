@@ -338,7 +338,7 @@ fn a_peer_has_as_many_shards_as_we_until_it_says_otherwise() {
     let mut desk = Desk::new(true, 4, 1);
     assert_eq!(desk.wanted(), [desk.changed(0, 4, true)]);
     let key = crate::ring::ObjectKey::new(b"lww", b"k").expect("a short key");
-    let question = PeerMessage::Fetch { ticket: Ticket::from_u64(1), key, digest_only: false };
+    let question = PeerMessage::Fetch { ticket: Ticket::from_u64(1), key, digest_only: false, cover: None };
     desk.links.send(desk.peer(0), 1, question, desk.now, &mut desk.actions);
     desk.wanted();
     let greeting = desk.greeting(0, 2, 5);
@@ -427,7 +427,9 @@ fn a_peer_of_version_1_hears_nothing_that_it_does_not_know() {
         let heard: Vec<PeerMessage> = desk.wanted().into_iter().filter_map(said).collect();
         let (expected, dropped) = match version {
             PeerVersion::One => (vec![message(2)], 2),
-            PeerVersion::Two | PeerVersion::Three | PeerVersion::Four => (vec![call(1), message(2), call(3)], 0),
+            PeerVersion::Two | PeerVersion::Three | PeerVersion::Four | PeerVersion::Five => {
+                (vec![call(1), message(2), call(3)], 0)
+            }
         };
         assert_eq!((heard, desk.links.dropped(), desk.links.version(link)), (expected, dropped, version));
     }

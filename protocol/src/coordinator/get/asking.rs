@@ -79,7 +79,8 @@ impl Get {
             self.own_at = None;
             return cx.load(ticket, &self.key);
         }
-        let message = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: !whole };
+        let cover = if whole { None } else { self.cover_for(place, cx) };
+        let message = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: !whole, cover };
         cx.send(&self.plan, place, message);
     }
 }

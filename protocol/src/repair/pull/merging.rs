@@ -125,6 +125,7 @@ fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight
     objects.retain(|keyed| {
         keyed.object.check_limits().is_ok() && cx.state.clock.observe(cx.now, keyed.object.latest()).is_ok()
     });
+    cx.raise_bound();
     let (now, repair) = (cx.now.instant, &mut cx.state.repair);
     repair.ingest.gather(pull.task, objects, now);
     match repair.rate_limiter.rests_until(RepairTraffic::Objects, now) {

@@ -1,7 +1,7 @@
 //! Schedules incremental repair. A repair cursor records how much of another replica's log has been merged. This module
 //! stores the cursors, and schedules frequent fetches of the changes after them.
 
-use super::{PullTask, RepairScheduler};
+use super::{PullTask, RepairScheduler, Urgency};
 use crate::limits::CURSOR_INTERVAL;
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -24,6 +24,29 @@ impl RepairScheduler {
     pub(crate) fn set_position(&mut self, group: ReplicaGroup, source: NodeId, position: Option<PullPosition>) {
         if let Some(place) = self.place(group, source) {
             self.change(place, |pair| pair.position = position);
+        }
+    }
+
+    /// The position in the log of `source` up to which this replica has merged everything of `group`.
+    #[inline]
+    pub(crate) fn cursor(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
+        Some(self.pairs[self.place(group, source)?].position?.cursor)
+    }
+
+    /// Discards a cursor that has proved wrong, and queues a full comparison with its source.
+    pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
+        if let Some(place) = self.place(group, source) {
+            self.change(place, |pair| (pair.position, pair.is_asked) = (None, true));
+            self.want(place, Urgency::Asked, now);
+        }
+    }
+
+    /// Queues a periodic pull of `group` from each other replica, ahead of its time.
+    pub(crate) fn pull_early(&mut self, group: ReplicaGroup, now: Instant) {
+        for place in self.places_of(group.vnode) {
+            if self.pairs[place].group == group && self.pairs[place].position.is_some() {
+                self.want(place, Urgency::Round, now);
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use crate::job_progress::JobProgress;
 use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{Kind, Merged, Newest, RunDisk, RunWriter, Source, SpareThrottle};
+use crate::runs::{Codec, Kind, Merged, Newest, RunDisk, RunWriter, Source, SpareThrottle};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{split_stored_key, token_at};
 use crate::wounds::Wound;
@@ -105,10 +105,10 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
             on_key(token, 0)?;
             continue;
         }
-        on_key(token, newest.entry.spot.bytes)?;
+        on_key(token, newest.entry.plain_record_bytes(&newest.key))?;
         match merged.record(&newest) {
             Ok(record) if record.kind() != Kind::Lost => {
-                files.append(&newest.key, |writer| writer.copy(&record, &newest.entry))?;
+                files.append(&newest.key, |writer| writer.copy(&record, &newest.entry, Codec::Plain))?;
             }
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(unread(error)),
             Ok(_) | Err(_) => {

@@ -6,10 +6,11 @@ use crate::filter::KeyFilter;
 use crate::memtable::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{Accept, token_span};
+use crate::runs::{Accept, CompressedBytes, CompressionSettings, token_span};
 use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
 use crate::wounds::Wound;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl CataloguedStore {
@@ -109,6 +110,18 @@ impl SortedStore for CataloguedStore {
     fn set_full(&mut self, is_full: bool) {
         self.store.set_full(is_full);
         self.catalogue.write(|writer| writer.set_full(is_full));
+    }
+
+    fn set_compression(&mut self, settings: CompressionSettings) {
+        self.store.set_compression(settings);
+    }
+
+    fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
+        self.store.compressed_bytes()
+    }
+
+    fn check_dictionaries(&mut self) {
+        self.store.check_dictionaries();
     }
 
     fn losses(&self) -> Vec<Wound> {

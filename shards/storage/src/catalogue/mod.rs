@@ -142,12 +142,13 @@ impl CataloguedStore {
     /// keys in each keyspace at the time `now`, which is on the same scale as [`crate::ScanEntry::purge_at`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
-        self.catalogue.write(|writer| {
+        let report = self.catalogue.write(|writer| {
             if !is_changing {
                 writer.step(&*self.store);
             }
             writer.report(now, recent)
-        })
+        });
+        CatalogueReport { compressed: self.store.compressed_bytes(), ..report }
     }
 
     /// Returns the small named values that the shard has saved in its catalogue database. After a restart a value may

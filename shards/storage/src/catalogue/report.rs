@@ -3,12 +3,15 @@
 use super::recent::RecentChanges;
 use super::sampling::Samples;
 use super::tally::NameSums;
+use crate::runs::CompressedBytes;
 use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CatalogueReport {
     /// The counts by keyspace name. A keyspace that is missing has no keys.
     pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
+    /// The sizes of the objects in the runs, for each keyspace that is compressed or still has compressed objects.
+    pub compressed: BTreeMap<Vec<u8>, CompressedBytes>,
     /// True if the index of key names is up to date. While parts of it are being rebuilt, the counts may be too low or
     /// too high.
     pub is_complete: bool,

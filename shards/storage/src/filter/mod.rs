@@ -15,6 +15,8 @@ mod block;
 mod run_filter;
 
 use crate::cold_get::RunFile;
+use crate::planted::{StorageBug, is_planted};
+use crate::record::Lsn;
 use crate::runs::{Fences, Layout, RunName, Share};
 use block::Hash;
 use core::fmt;
@@ -28,6 +30,8 @@ use std::sync::{Arc, LazyLock};
 /// The in-memory metadata of one run (sorted file).
 pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
+    /// The last record that the run may hold.
+    pub(crate) upto: Lsn,
     /// The sparse index and the file handle, with which the shard's own thread reads this sorted file. `None` if only
     /// the background store thread can read it.
     pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
@@ -90,20 +94,27 @@ impl KeyFilter {
     /// and each covers the whole token ring.
     pub(crate) fn of_filters(filters: Vec<RunFilter>) -> KeyFilter {
         let names: Vec<RunName> = (1..=filters.len() as u32).map(RunName::at).collect();
-        let runs = filters.into_iter().map(|filter| RunView { filter, records: None, share: None, directory_bytes: 0 });
-        KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0)
+        let run = |filter| RunView { filter, upto: Lsn(u64::MAX), records: None, share: None, directory_bytes: 0 };
+        KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), filters.into_iter().map(run).collect(), 0, 0)
     }
 
     /// Builds a snapshot of the Bloom filters and sparse indexes of a store's sorted files (`runs`). `layout` refers to
-    /// each file by its index in `runs`.
-    pub(crate) fn of_runs(layout: Arc<Layout>, runs: Box<[RunView]>, generation: u64) -> KeyFilter {
+    /// each file by its index in `runs`. `dictionary_bytes` is the memory of their compression dictionaries.
+    pub(crate) fn of_runs(
+        layout: Arc<Layout>,
+        runs: Box<[RunView]>,
+        generation: u64,
+        dictionary_bytes: usize,
+    ) -> KeyFilter {
         let mut open = 0;
         for (tokens, stack) in layout.columns() {
             let is_open = |slice: &usize| stack.iter().any(|run| runs[*run as usize].filter.is_open(*slice));
             (slice_of(tokens.from)..=slice_of(tokens.to)).filter(is_open).for_each(|slice| open |= 1 << slice);
         }
         let fence_bytes = |run: &RunView| run.records.as_ref().map_or(0, |(fences, _)| fences.memory_bytes());
-        let bytes = runs.iter().map(|run| run.filter.memory_bytes() + fence_bytes(run) + run.directory_bytes).sum();
+        let bytes =
+            runs.iter().map(|run| run.filter.memory_bytes() + fence_bytes(run) + run.directory_bytes).sum::<usize>()
+                + dictionary_bytes;
         let (keys, is_outdated) = (runs.iter().map(|run| run.filter.keys()).sum(), AtomicBool::new(false));
         KeyFilter(Arc::new(Snapshot { layout, runs, generation, is_outdated, open, bytes, keys }))
     }
@@ -111,6 +122,13 @@ impl KeyFilter {
     /// True if some run may have a key with this token; false if definitely none has.
     pub fn contains(&self, token: u128) -> bool {
         self.runs_with(token).next().is_some()
+    }
+
+    /// True if a key with this token may have a record after `since`; false if it certainly has none.
+    pub(crate) fn may_have_after(&self, token: u128, since: Lsn) -> bool {
+        let (hash, runs) = (Hash::of(hash_of(token)), self.stack(token).iter().map(|index| self.run(*index as usize)));
+        let is_young = |run: &&RunView| since < run.upto && !is_planted(StorageBug::YoungRunsSkipped);
+        runs.filter(is_young).any(|run| run.may_have(token, &hash))
     }
 
     /// True if Bloom filters cannot rule out `token`, because some sorted file has no filter in memory for that part of

@@ -36,6 +36,8 @@ pub(super) struct Segment {
     pub(super) lacks_filter: bool,
     /// True if the run's file is unencrypted although new files are encrypted.
     pub(super) awaits_encryption: bool,
+    /// True if the run does not match the compression settings, or has damaged dictionaries.
+    pub(super) awaits_compression: bool,
 }
 
 /// The reason why a merge is due. Variants are ordered most urgent first.
@@ -53,6 +55,7 @@ pub(super) enum Reason {
     /// The Bloom filters of some runs (SSTables) do not fit in memory, which costs every get an extra disk read.
     Memory,
     Encryption,
+    Compression,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -112,6 +115,9 @@ pub(super) fn due_merges(
             if !is_full && segment.awaits_encryption {
                 add(top, Reason::Encryption);
             }
+            if !is_full && segment.awaits_compression {
+                add(top, Reason::Compression);
+            }
         }
     }
     merges.sort_by_key(|merge| (merge.reason, cost(merge), merge.area));
@@ -124,7 +130,7 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
         // Prefer the merge that spans the fewest checkpoints (memtable flushes). That is the lowest tier, to which
         // checkpoints constantly add files.
         Reason::Spent | Reason::Tier => (area.last - area.first).into(),
-        Reason::Crowded | Reason::Encryption => weight.live,
+        Reason::Crowded | Reason::Encryption | Reason::Compression => weight.live,
         // The cost is the number of bytes written per kilobyte freed.
         Reason::FullDisk => (weight.live << 10) / weight.dead,
         Reason::Memory => (u32::MAX - area.last).into(),
@@ -221,6 +227,7 @@ mod tests {
             is_remainder: false,
             lacks_filter: false,
             awaits_encryption: false,
+            awaits_compression: false,
         };
         let weigh = |run: usize, _| Weight { live: runs[run].1 * MIB, dead: runs[run].2 * MIB };
         let segments: Vec<Segment> = runs.iter().enumerate().map(segment).collect();

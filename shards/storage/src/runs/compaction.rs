@@ -9,6 +9,7 @@
 
 use super::RunDisk;
 use super::choice::{Merge, Reason, Segment, due_merges};
+use super::compression::CompressionSettings;
 use super::name::{Area, Tokens};
 use super::pressure::{FULL_SPEED, pressure};
 use super::room::{Fit, fit};
@@ -53,13 +54,20 @@ impl<D: RunDisk> StoreState<D> {
             probe::reach(Probe::MergeWaitsForMissingRun);
             return Ok(Compacted::Idle);
         }
+        // Without the settings, a merge would decompress all its records.
+        let settings = self.library.settings();
+        if settings.is_none() && run_set.parts.iter().any(|part| !part.run.table().is_empty()) {
+            return Ok(Compacted::Idle);
+        }
+        let settings = settings.unwrap_or_default();
+        self.survey(run_set, &settings)?;
         let (horizon, is_full) = (self.horizon.load(Ordering::Relaxed), self.is_full());
         let weigh = |run: usize, tokens| run_set.parts[run].run.weight(tokens, horizon);
-        let due = due_merges(&segments_of(run_set), weigh, &self.limits, is_full);
+        let due = due_merges(&segments_of(run_set, &settings), weigh, &self.limits, is_full);
         let (space, mut cut) = (self.disk.space(), None);
         let mut whole = None;
         for merge in &due {
-            match fit(output_bytes(run_set, merge), space, is_full, &self.limits) {
+            match fit(output_bytes(run_set, merge, &settings), space, is_full, &self.limits) {
                 Fit::Whole => whole = Some((merge, self.limits.piece_bytes)),
                 Fit::Piece(bytes) if cut.is_none() && run_set.within(merge.area).all(|part| part.run.may_punch()) => {
                     cut = Some((merge, bytes));
@@ -88,16 +96,17 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-fn segments_of<D: RunDisk>(run_set: &RunSet<D>) -> Vec<Segment> {
+fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings) -> Vec<Segment> {
     let mut segments = Vec::new();
     for (run, part) in run_set.parts.iter().enumerate() {
-        let area = part.run.name.area;
+        let (area, awaits_compression) = (part.run.name.area, part.awaits_compression(settings));
         segments.extend(part.live.iter().map(|&tokens| Segment {
             area: Area { tokens, ..area },
             run,
             is_remainder: tokens != area.tokens,
             lacks_filter: part.index.is_filter_dropped,
             awaits_encryption: part.run.file().awaits_encryption(),
+            awaits_compression,
         }));
     }
     segments
@@ -105,9 +114,10 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>) -> Vec<Segment> {
 
 /// Estimates the output size of a merge, in bytes. This is the size of the live input records plus their key index,
 /// assuming the same ratio of index to records as in the inputs.
-fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge) -> u64 {
+fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge, settings: &CompressionSettings) -> u64 {
     let footers = || run_set.within(merge.area).map(|part| *part.run.footer());
     let (all, records): (u64, u64) =
         (footers().map(|footer| footer.directory_at).sum(), footers().map(|footer| footer.summary_at).sum());
-    (merge.weight.live as f64 * all as f64 / records.max(1) as f64) as u64
+    let expansion = run_set.within(merge.area).map(|part| part.expansion(settings)).fold(1.0, f64::max);
+    (expansion * merge.weight.live as f64 * all as f64 / records.max(1) as f64) as u64
 }

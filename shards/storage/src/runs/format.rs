@@ -1,24 +1,29 @@
 //! The file format of a run (sorted file), apart from the records themselves: summary, directory and footer.
 //!
 //! ```text
-//! footer │ records … │ summary: the entries, by stretch │ directory │ directory │ footer
+//! footer │ records … │ summary: the entries, by stretch │ directory │ directory │ table │ table │ footer
 //! ```
 //! The *summary* is the run's key index, with one entry per record. It is divided into *stretches*: blocks of keys that
 //! are neighbours on the ring. For each stretch, the *directory* holds the offsets of its records and of its summary
 //! entries, and a checksum of the entries.
 //!
-//! The directory and the footer are stored twice. Each part begins on a new page, so that the loss of one page never
+//! Only version 2 has a *table*, with the dictionaries of its compressed records ([`super::compression`]). A run that
+//! needs no table is written as version 1.
+//!
+//! The directory, the table and the footer are stored twice. Each part begins on a new page, so that the loss of one page never
 //! affects both records and their entries, or both copies of a part.
 
 use super::record::{Entry, damaged};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
+use crate::limits::{DICTIONARY_TABLE_BYTES_MAX, PAGE_BYTES};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
 use std::io;
 use xxhash_rust::xxh3::Xxh3;
 
 const MAGIC: [u8; 8] = *b"RONDORUN";
-const VERSION: u16 = 1;
+const VERSION_PLAIN: u16 = 1;
+const VERSION_WITH_TABLE: u16 = 2;
 pub(super) const FOOTER_BYTES: usize = 80;
 /// The encoded size, in bytes, of one row in the block directory of a run (SSTable). Each row locates one block of
 /// keys.
@@ -40,13 +45,17 @@ pub(crate) struct Footer {
     pub(super) stretches: u32,
     pub(super) directory_crc: u32,
     pub(crate) purgeable: Purgeable,
+    /// The length of the dictionary table; 0 if the run has none.
+    pub(super) table_bytes: u32,
 }
 
 impl Footer {
     pub(super) fn encode(&self) -> [u8; FOOTER_BYTES] {
         let mut bytes = [0; FOOTER_BYTES];
         bytes[0..8].copy_from_slice(&MAGIC);
-        bytes[8..10].copy_from_slice(&VERSION.to_le_bytes());
+        let version = if self.table_bytes == 0 { VERSION_PLAIN } else { VERSION_WITH_TABLE };
+        bytes[8..10].copy_from_slice(&version.to_le_bytes());
+        bytes[12..16].copy_from_slice(&self.table_bytes.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.since.0.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.upto.0.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.summary_at.to_le_bytes());
@@ -74,11 +83,17 @@ impl Footer {
         if found != expected {
             return Err(damaged(format!("checksum mismatch: found {found:08x}, expected {expected:08x}")));
         }
-        if u16_at(bytes, 8) != VERSION {
-            let what = format!("unsupported format version {}, expected {VERSION}", u16_at(bytes, 8));
-            return Err(io::Error::new(io::ErrorKind::Unsupported, what));
-        }
+        let table_bytes = match u16_at(bytes, 8) {
+            VERSION_PLAIN => 0,
+            VERSION_WITH_TABLE => u32_at(bytes, 12),
+            version => {
+                let what =
+                    format!("unsupported format version {version}, expected {VERSION_PLAIN} or {VERSION_WITH_TABLE}");
+                return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+            }
+        };
         let footer = Footer {
+            table_bytes,
             since: Lsn(u64_at(bytes, 16)),
             upto: Lsn(u64_at(bytes, 24)),
             summary_at: u64_at(bytes, 32),
@@ -89,7 +104,7 @@ impl Footer {
         };
         let end = footer.directory_at.checked_add(footer.directory_bytes() as u64);
         let is_inside = footer.summary_at <= footer.directory_at && end.is_some_and(|end| end <= file_bytes);
-        if is_inside {
+        if is_inside && table_bytes as usize <= DICTIONARY_TABLE_BYTES_MAX {
             Ok(footer)
         } else {
             Err(damaged(format!("invalid offsets in {footer:?}: the file has {file_bytes} bytes")))
@@ -98,6 +113,13 @@ impl Footer {
 
     pub(super) fn directory_bytes(&self) -> usize {
         self.stretches as usize * STRETCH_BYTES
+    }
+
+    /// The file offsets of the two copies of the dictionary table.
+    pub(super) fn tables_at(&self) -> [u64; 2] {
+        let pages = |bytes: usize| bytes.next_multiple_of(PAGE_BYTES) as u64;
+        let first = self.directory_at + 2 * pages(self.directory_bytes());
+        [first, first + pages(self.table_bytes as usize)]
     }
 }
 

@@ -54,8 +54,9 @@ impl<D: RunDisk> StoreState<D> {
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
         // Records overwritten in newer runs (SSTables) can only be found by an expensive lookup of each key. Drop them
-        // only if enough of the data is garbage or the disk is full. Otherwise leave them to the next merge.
-        let drops_replaced = weight.total() <= 8 * weight.dead || reason == Reason::FullDisk;
+        // only if enough of the data is garbage, the disk is full, or each record would be compressed or expanded.
+        let drops_replaced =
+            weight.total() <= 8 * weight.dead || matches!(reason, Reason::FullDisk | Reason::Compression);
         let ahead_bytes = self.signal.piece_bytes().map_or(MERGE_AHEAD_BYTES, |bytes| bytes.min(MERGE_AHEAD_BYTES));
         let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), ahead_bytes);
         let mut lookup = Lookup::new(run_set);
@@ -121,8 +122,16 @@ pub(super) fn copy_record<D: RunDisk>(
     newest: &Newest,
     writer: &mut RunWriter<D>,
 ) -> io::Result<()> {
-    match merged.record(newest) {
-        Ok(record) => writer.copy(&record, &newest.entry),
+    let read = merged.stored_record(newest).and_then(|record| {
+        let table = merged.run_of(newest).table();
+        match writer.keeps(&record, &newest.entry, table) {
+            Some(codec) => Ok((record, Some(codec))),
+            None => Ok((record.expanded(table)?, None)),
+        }
+    });
+    match read {
+        Ok((record, Some(codec))) => writer.copy(&record, &newest.entry, codec),
+        Ok((record, None)) => writer.append(record.key(), record.lsn(), record.kind(), record.payload()),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(run = %merged.run_of(newest).name, %error, "a record in a data file is corrupt and cannot \
                 be read; it is marked as lost on this node");

@@ -227,6 +227,12 @@ impl<D: RunDisk> Merged<D> {
         reader.run.read(&newest.key, newest.entry.spot, &mut reader.buffers.1)
     }
 
+    /// Like [`Merged::record`], but does not decompress the record.
+    pub(super) fn stored_record(&mut self, newest: &Newest) -> io::Result<Record> {
+        let reader = &mut self.readers[newest.source];
+        reader.run.stored_record(&newest.key, newest.entry.spot, &mut reader.buffers.1)
+    }
+
     /// Reads the record that the index entry `newest` points to. Returns `None` if the key was removed. See
     /// [`Run::object`].
     pub(crate) fn object(&mut self, newest: &Newest) -> io::Result<Option<Record>> {

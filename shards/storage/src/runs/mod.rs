@@ -18,11 +18,13 @@
 //! | rate limits | [`pace`], [`device_load`], [`device`] |
 //! | indexes in memory | [`indexes`], [`residency`], [`fences`], [`expiry`], [`outline`], [`index_files`], [`side_file`] |
 //! | one run | [`run`], [`writer`], [`format`], [`record`], [`read_ahead`] |
+//! | compression | [`compression`] |
 //! | several runs | [`merged`], [`lookup`] |
 
 mod choice;
 mod compaction;
 mod compaction_signal;
+mod compression;
 mod device;
 mod device_load;
 mod directory;
@@ -60,6 +62,8 @@ mod writer;
 
 use crate::disk::Disk;
 pub use compaction::Compacted;
+pub(crate) use compression::DictionaryTable;
+pub use compression::{CompressedBytes, CompressionSettings};
 pub use device::SharedDevice;
 pub(crate) use device::SpareThrottle;
 pub use device_load::{DeviceLoad, DeviceMeter, DeviceOperation};
@@ -73,7 +77,7 @@ pub(crate) use merged::{Merged, Newest, Source};
 pub(crate) use name::{Area, RunName, Shared, Tokens};
 pub use pace::{DeviceLimiter, DeviceWork};
 pub(crate) use read_ahead::ReadAhead;
-pub(crate) use record::{Kind, key_of, length_of, parse_record};
+pub(crate) use record::{Codec, Kind, codec_of, key_of, length_of, parse_record};
 pub(crate) use run::Run;
 pub(crate) use share::{Share, shard_of};
 pub(crate) use side_file::{awaits_encryption, read_side_file, write_side_file};

@@ -104,7 +104,7 @@ impl<D: RunDisk> StoreState<D> {
                         // Copy the key and the object, so that the entry does not keep a whole read buffer alive.
                         let routed = Bytes::copy_from_slice(&newest.key[size_of::<u128>()..]);
                         let object = record.map(|record| Bytes::copy_from_slice(&record.object()));
-                        let object_bytes = entry.spot.object_bytes(&newest.key);
+                        let object_bytes = entry.object_bytes(&newest.key);
                         let entry = ScanEntry {
                             token,
                             routed,
@@ -146,7 +146,7 @@ impl<D: RunDisk> StoreState<D> {
                 if reached.replace(newest.token).is_some_and(|last| last != newest.token) && bytes_max <= bytes {
                     return Ok(Some(newest.token));
                 }
-                bytes += newest.entry.spot.bytes as usize;
+                bytes += newest.entry.plain_record_bytes(&newest.key) as usize;
                 // Skip a record in a token range where another file is unreadable, because that file may hold a newer
                 // record of the key.
                 let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&newest.token));

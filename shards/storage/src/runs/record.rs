@@ -3,6 +3,7 @@
 //! A record contains its key, its LSN and a checksum over everything, so a read at a wrong offset is detected. An index
 //! entry gives the position and kind of a record, without the object.
 
+use super::DictionaryTable;
 use crate::bytes_at::{u16_at, u32_at, u64_at};
 use crate::limits::{OBJECT_BYTES_MAX, ROUTED_BYTES_MAX};
 use crate::planted::{StorageBug, is_planted};
@@ -28,6 +29,11 @@ const MORTAL_ENTRY_BYTES: usize = ENTRY_BYTES + 8;
 /// A flag in the kind byte of a key index entry. If set, the entry also stores the time at which its deleted or
 /// expiring object can be purged.
 const MORTAL: u8 = 0x80;
+/// A flag in the kind byte of a key index entry. If set, the record is compressed, and the entry ends with the plain
+/// length of its object.
+const COMPRESSED: u8 = 0x40;
+/// The offset of the [`Codec`] in a record.
+const CODEC_AT: usize = 17;
 
 const _: () = assert!(KEY_BYTES_MAX <= u16::MAX as usize);
 const _: () = assert!(RECORD_BYTES_MAX <= u32::MAX as usize);
@@ -43,6 +49,26 @@ pub(crate) enum Kind {
 impl Kind {
     fn of(byte: u8) -> Option<Kind> {
         [Kind::Object, Kind::Removed, Kind::Lost].into_iter().find(|kind| *kind as u8 == byte)
+    }
+}
+
+/// The form in which a record stores its object.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Codec {
+    Plain,
+    /// A zstd frame that needs no dictionary.
+    Zstd,
+    /// A zstd frame that needs the dictionary with this index in the run's table.
+    Dictionary(u8),
+}
+
+impl Codec {
+    fn byte(self) -> u8 {
+        match self {
+            Codec::Plain => 0,
+            Codec::Zstd => 1,
+            Codec::Dictionary(index) => index + 2,
+        }
     }
 }
 
@@ -64,11 +90,25 @@ pub(crate) struct Entry {
     pub(crate) digest: u64,
     /// The time at which the object can be purged. 0 means never.
     pub(crate) purge_at: u64,
+    /// The length of the object if the record is compressed, and otherwise 0.
+    pub(crate) plain_bytes: u32,
 }
 
 impl Entry {
-    pub(super) fn of(spot: Spot, lsn: Lsn, object: &[u8]) -> Entry {
-        Entry { spot, lsn, digest: xxhash_rust::xxh3::xxh3_64(object), purge_at: purge_at(object) }
+    /// The entry of a record that stores the plain `object` in the form `codec`.
+    pub(super) fn of(spot: Spot, lsn: Lsn, codec: Codec, object: &[u8]) -> Entry {
+        let plain_bytes = if codec == Codec::Plain { 0 } else { object.len() as u32 };
+        Entry { spot, lsn, digest: xxhash_rust::xxh3::xxh3_64(object), purge_at: purge_at(object), plain_bytes }
+    }
+
+    /// The plain length of the object, given the record's stored key.
+    pub(crate) fn object_bytes(&self, key: &[u8]) -> u32 {
+        if self.plain_bytes == 0 { self.spot.payload_bytes(key) } else { self.plain_bytes }
+    }
+
+    /// The length of the record without compression, given its stored key.
+    pub(crate) fn plain_record_bytes(&self, key: &[u8]) -> u32 {
+        self.object_bytes(key).saturating_add((HEAD_BYTES + key.len()) as u32)
     }
 
     /// Returns the hash of the object, or `None` if the key was removed.
@@ -86,27 +126,31 @@ impl Entry {
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
         let is_mortal = self.purge_at != 0;
         let spot = self.spot.encode();
-        out.push(spot[0] | if is_mortal { MORTAL } else { 0 });
+        out.push(spot[0] | if is_mortal { MORTAL } else { 0 } | if self.plain_bytes != 0 { COMPRESSED } else { 0 });
         out.extend_from_slice(&spot[1..]);
         let numbers = [self.lsn.0, self.digest, self.purge_at];
         numbers[..2 + usize::from(is_mortal)].iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+        if self.plain_bytes != 0 {
+            out.extend_from_slice(&self.plain_bytes.to_le_bytes());
+        }
     }
 
     /// Decodes the entry at the start of `bytes`, and returns it with its encoded length. Returns `None` if there is no
     /// valid entry.
     pub(super) fn decode(bytes: &[u8]) -> Option<(Entry, usize)> {
-        let is_mortal = bytes.first()? & MORTAL != 0;
-        let length = if is_mortal { MORTAL_ENTRY_BYTES } else { ENTRY_BYTES };
+        let [is_mortal, is_compressed] = [bytes.first()? & MORTAL != 0, bytes[0] & COMPRESSED != 0];
+        let length = if is_mortal { MORTAL_ENTRY_BYTES } else { ENTRY_BYTES } + 4 * usize::from(is_compressed);
         let bytes = bytes.get(..length)?;
-        let spot = Spot::decode(bytes[0] & !MORTAL, bytes)?;
+        let spot = Spot::decode(bytes[0] & !(MORTAL | COMPRESSED), bytes)?;
         let purge_at = if is_mortal { u64_at(bytes, 29) } else { 0 };
-        Some((Entry { spot, lsn: Lsn(u64_at(bytes, 13)), digest: u64_at(bytes, 21), purge_at }, length))
+        let plain_bytes = if is_compressed { u32_at(bytes, length - 4) } else { 0 };
+        Some((Entry { spot, lsn: Lsn(u64_at(bytes, 13)), digest: u64_at(bytes, 21), purge_at, plain_bytes }, length))
     }
 }
 
 impl Spot {
-    /// Returns the size in bytes of the object in this record, given the record's stored key.
-    pub(super) fn object_bytes(self, key: &[u8]) -> u32 {
+    /// Returns the size in bytes of the object as this record stores it, given the record's stored key.
+    pub(super) fn payload_bytes(self, key: &[u8]) -> u32 {
         self.bytes.saturating_sub((HEAD_BYTES + key.len()) as u32)
     }
 
@@ -150,27 +194,60 @@ impl Record {
         key_of(&self.bytes)
     }
 
+    pub(super) fn codec(&self) -> Codec {
+        codec_of(&self.bytes)
+    }
+
+    /// The object as it is stored.
+    pub(super) fn payload(&self) -> &[u8] {
+        &self.bytes[HEAD_BYTES + self.key().len()..]
+    }
+
+    /// The object of a plain record.
     pub(crate) fn object(&self) -> Bytes {
-        self.bytes.slice(HEAD_BYTES + self.key().len()..)
+        debug_assert_eq!(self.codec(), Codec::Plain, "invariant 1 of compression: a compressed object leaves its run");
+        self.bytes.slice_ref(self.payload())
+    }
+
+    /// Returns this record without compression. `table` is that of its run.
+    pub(super) fn expanded(self, table: &DictionaryTable) -> io::Result<Record> {
+        if self.codec() == Codec::Plain {
+            return Ok(self);
+        }
+        let object = table.expand(self.codec(), self.payload(), OBJECT_BYTES_MAX)?;
+        let mut bytes = Vec::with_capacity(HEAD_BYTES + self.key().len() + object.len());
+        encode_record(&mut bytes, self.key(), self.lsn(), (self.kind, Codec::Plain), &object);
+        Ok(Record { kind: self.kind, bytes: bytes.into() })
     }
 }
 
-/// Appends a record to `out`, and returns its index entry. `base` is the offset in the run file at which `out` starts.
-pub(crate) fn write_record(out: &mut Vec<u8>, base: u64, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> Entry {
+/// Appends a plain record to `out`.
+#[cfg(any(test, feature = "testing"))]
+pub(crate) fn write_record(out: &mut Vec<u8>, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) {
+    encode_record(out, key, lsn, (kind, Codec::Plain), object);
+}
+
+/// Appends a record to `out`, and returns its length. `payload` is the object in the form `codec`.
+pub(super) fn encode_record(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    lsn: Lsn,
+    (kind, codec): (Kind, Codec),
+    payload: &[u8],
+) -> u32 {
     assert!((TOKEN_BYTES..=KEY_BYTES_MAX).contains(&key.len()), "a stored key of {} bytes", key.len());
-    assert!(object.len() <= OBJECT_BYTES_MAX, "an object of {} bytes", object.len());
+    assert!(payload.len() <= OBJECT_BYTES_MAX, "an object of {} bytes", payload.len());
     let begin = out.len();
     out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&(object.len() as u32).to_le_bytes());
+    out.extend_from_slice(&(payload.len() as u32).to_le_bytes());
     out.extend_from_slice(&lsn.0.to_le_bytes());
-    out.extend_from_slice(&[kind as u8, 0]);
+    out.extend_from_slice(&[kind as u8, codec.byte()]);
     out.extend_from_slice(&(key.len() as u16).to_le_bytes());
     out.extend_from_slice(key);
-    out.extend_from_slice(object);
+    out.extend_from_slice(payload);
     let crc = rondo_checksum::crc32c(&out[begin + 4..]);
     out[begin..begin + 4].copy_from_slice(&crc.to_le_bytes());
-    let spot = Spot { kind, bytes: (out.len() - begin) as u32, offset: base + begin as u64 };
-    Entry::of(spot, lsn, object)
+    (out.len() - begin) as u32
 }
 
 pub(super) fn damaged(what: String) -> io::Error {
@@ -195,7 +272,16 @@ pub(crate) fn key_of(record: &[u8]) -> &[u8] {
     &record[HEAD_BYTES..HEAD_BYTES + usize::from(u16_at(record, 18))]
 }
 
-/// Verifies the record at the start of `bytes`, and returns its kind, LSN and object.
+/// Returns the form in which an encoded record stores its object. Does not verify the checksum.
+pub(crate) fn codec_of(record: &[u8]) -> Codec {
+    match record[CODEC_AT] {
+        0 => Codec::Plain,
+        1 => Codec::Zstd,
+        byte => Codec::Dictionary(byte - 2),
+    }
+}
+
+/// Verifies the record at the start of `bytes`, and returns its kind, its LSN and its object as it is stored.
 ///
 /// # Errors
 /// `InvalidData` describes the damage.

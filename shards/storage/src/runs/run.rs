@@ -5,6 +5,7 @@
 //! gives the file offset of the record. A damaged block is rebuilt from its records.
 
 use super::RunDisk;
+use super::compression::{DictionaryTable, RunSurvey};
 use super::expiry::Expiry;
 use super::fences::FENCE_BYTES;
 use super::format::{FOOTER_BYTES, Footer, Stretch, decode_directory, entries, identity_of, write_entry};
@@ -37,6 +38,7 @@ pub(crate) struct RunContent<D: Disk> {
     pub(super) footer: Footer,
     pub(super) stretches: Vec<Stretch>,
     pub(super) identity: u64,
+    pub(super) table: DictionaryTable,
 }
 
 pub(crate) struct Run<D: RunDisk> {
@@ -54,11 +56,13 @@ pub(crate) struct Run<D: RunDisk> {
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
     usage: Mutex<Usage>,
+    table: DictionaryTable,
+    pub(super) survey: RunSurvey,
 }
 
 impl<D: RunDisk> Run<D> {
     pub(super) fn new(name: RunName, content: RunContent<D>) -> Run<D> {
-        let RunContent { file, footer, stretches, identity } = content;
+        let RunContent { file, footer, stretches, identity, table } = content;
         let keys_max = (footer.directory_at - footer.summary_at) / ENTRY_BYTES_MIN;
         let fences_max = keys_max.min(footer.summary_at / PAGE_BYTES as u64);
         Run {
@@ -72,11 +76,13 @@ impl<D: RunDisk> Run<D> {
             fence_bytes: AtomicUsize::new(fences_max as usize * FENCE_BYTES),
             expiry: OnceLock::new(),
             usage: Mutex::new(Usage::whole(name.area.tokens, PAGE_BYTES as u64..footer.summary_at)),
+            table,
+            survey: RunSurvey::default(),
         }
     }
 
-    /// Opens the run (SSTable) `name` from the file called `label`. The file has two copies of its footer and of its
-    /// block directory, and one intact copy of each suffices.
+    /// Opens the run (SSTable) `name` from the file called `label`. The file has two copies of its footer, of its
+    /// block directory and of its dictionary table, and one intact copy of each suffices.
     ///
     /// # Errors
     /// `InvalidData` if there is no intact copy, and `Unsupported` if the file has another format version. Other errors
@@ -95,10 +101,13 @@ impl<D: RunDisk> Run<D> {
         };
         let second = (footer.directory_at + footer.directory_bytes() as u64).next_multiple_of(PAGE_BYTES as u64);
         let (stretches, identity) = directory_at(footer.directory_at).or_else(|_| directory_at(second))?;
+        let [first, second] = footer.tables_at();
+        let table_at = |offset| read_table(&file, &footer, identity, offset);
+        let table = table_at(first).or_else(|_| table_at(second))?;
         if let Some(Shared { upto, .. }) = name.shared {
             (footer.since, footer.upto) = (upto, upto);
         }
-        Ok(Run { label: label.to_owned(), ..Run::new(name, RunContent { file, footer, stretches, identity }) })
+        Ok(Run { label: label.to_owned(), ..Run::new(name, RunContent { file, footer, stretches, identity, table }) })
     }
 
     pub(crate) fn footer(&self) -> &Footer {
@@ -115,7 +124,28 @@ impl<D: RunDisk> Run<D> {
 
     /// Returns the approximate size of the run's file, in bytes.
     pub(super) fn file_bytes(&self) -> u64 {
-        self.footer.directory_at + 2 * self.footer.directory_bytes() as u64
+        match self.footer.table_bytes {
+            0 => self.footer.directory_at + 2 * self.footer.directory_bytes() as u64,
+            table_bytes => self.footer.tables_at()[1] + u64::from(table_bytes),
+        }
+    }
+
+    /// The size of the run's records as it was written, in bytes; at least 1.
+    pub(super) fn record_bytes(&self) -> u64 {
+        self.footer.summary_at.saturating_sub(PAGE_BYTES as u64).max(1)
+    }
+
+    pub(super) fn table(&self) -> &DictionaryTable {
+        &self.table
+    }
+
+    /// Reads both copies of the dictionary table, and returns how many are damaged.
+    pub(crate) fn damaged_tables(&self) -> io::Result<usize> {
+        let is_damaged = |offset| match read_table(&self.file, &self.footer, self.identity, offset).map_err(as_damage) {
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => Err(error),
+            table => Ok(usize::from(table.is_err())),
+        };
+        self.footer.tables_at().into_iter().map(is_damaged).sum()
     }
 
     pub(super) fn usage(&self) -> MutexGuard<'_, Usage> {
@@ -158,11 +188,16 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Reads the record at the location `spot`, and checks that it belongs to `key`.
+    /// Reads the record at the location `spot`, checks that it belongs to `key`, and decompresses it.
     ///
     /// # Errors
     /// `InvalidData` if the record is damaged or is not the expected one. Other errors come from the disk.
     pub(crate) fn read(&self, key: &[u8], spot: Spot, buffer: &mut ReadAhead) -> io::Result<Record> {
+        self.stored_record(key, spot, buffer)?.expanded(&self.table)
+    }
+
+    /// Like [`Run::read`], but returns the record as it is stored.
+    pub(super) fn stored_record(&self, key: &[u8], spot: Spot, buffer: &mut ReadAhead) -> io::Result<Record> {
         let Spot { kind, bytes, offset } = spot;
         let record = read_record(buffer.read(&self.file, offset, bytes as usize, self.footer.summary_at)?)?;
         let is_it = (record.key(), record.kind(), record.bytes().len()) == (key, kind, bytes as usize);
@@ -233,7 +268,8 @@ impl<D: RunDisk> Run<D> {
         while summary.len() < stretch.summary_bytes as usize {
             let record = self.record_at(offset)?;
             let spot = Spot { kind: record.kind(), bytes: record.bytes().len() as u32, offset };
-            write_entry(&mut summary, record.key(), &Entry::of(spot, record.lsn(), &record.object()));
+            let (codec, record) = (record.codec(), record.expanded(&self.table)?);
+            write_entry(&mut summary, record.key(), &Entry::of(spot, record.lsn(), codec, &record.object()));
             offset += u64::from(spot.bytes);
         }
         checked_summary(summary.into(), stretch)
@@ -278,6 +314,19 @@ impl<D: RunDisk> RunFile for Run<D> {
     fn decrypt(&self, offset: u64, pages: &mut [u8]) {
         self.file.decrypt(offset, pages);
     }
+
+    fn dictionaries(&self) -> &DictionaryTable {
+        &self.table
+    }
+}
+
+/// Reads the copy of a run's dictionary table at `offset`. A run of version 1 has an empty table.
+fn read_table(file: &impl DiskFile, footer: &Footer, identity: u64, offset: u64) -> io::Result<DictionaryTable> {
+    if footer.table_bytes == 0 {
+        return Ok(DictionaryTable::default());
+    }
+    let bytes = run_ready(file.read_at(offset, footer.table_bytes as usize))?;
+    DictionaryTable::decode(identity, &bytes).ok_or_else(|| damaged("the file's dictionaries are damaged".to_owned()))
 }
 
 /// Converts an unreadable-sector error to `InvalidData`, so that it counts as damage.

@@ -10,7 +10,9 @@ use super::residency::Residency;
 use super::run::Run;
 use crate::cold_get::RunFile;
 use crate::filter::{KeyFilter, RunFilter, RunView};
+use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The in-memory index of a run: its Bloom filter and its sparse index (fences).
@@ -104,12 +106,18 @@ impl<D: RunDisk> RunSet<D> {
 
     fn assemble(parts: Vec<Part<D>>, lost: Vec<RunName>, layout: Arc<Layout>, generation: u64) -> RunSet<D> {
         let view_of = |Part { run, index, .. }: &Part<D>| RunView {
+            upto: upto_for_cursors(run),
             filter: index.filter.clone(),
             records: index.fences.clone().map(|fences| (fences, run.clone() as Arc<dyn RunFile>)),
             share: run.name.shared.map(|shared| shared.share),
             directory_bytes: size_of_val(run.stretches()),
         };
-        let view = KeyFilter::of_runs(layout.clone(), parts.iter().map(view_of).collect(), generation);
+        let view = KeyFilter::of_runs(
+            layout.clone(),
+            parts.iter().map(view_of).collect(),
+            generation,
+            dictionary_bytes(&parts),
+        );
         RunSet { parts, lost, layout, view }
     }
 
@@ -155,7 +163,7 @@ impl<D: RunDisk> RunSet<D> {
     /// Returns a copy of the set in which some runs (SSTables) have new in-memory indexes. `changed` pairs a run's
     /// sequence number with its new index.
     pub(super) fn with_indexes(&self, changed: Vec<(u32, RunIndex)>) -> RunSet<D> {
-        let mut changed: std::collections::BTreeMap<u32, RunIndex> = changed.into_iter().collect();
+        let mut changed: BTreeMap<u32, RunIndex> = changed.into_iter().collect();
         let part = |Part { run, live, index }: &Part<D>| Part {
             run: run.clone(),
             live: live.clone(),
@@ -197,7 +205,19 @@ impl<D: RunDisk> RunSet<D> {
         self.view.runs_with(token).map(|index| (index, &self.parts[index].run))
     }
 
+    /// The memory of the block directories and dictionaries, which are never dropped, in bytes.
     pub(super) fn directory_bytes(&self) -> usize {
-        self.parts.iter().map(|part| size_of_val(part.run.stretches())).sum()
+        self.parts.iter().map(|part| size_of_val(part.run.stretches())).sum::<usize>() + dictionary_bytes(&self.parts)
     }
+}
+
+fn dictionary_bytes<D: RunDisk>(parts: &[Part<D>]) -> usize {
+    let distinct: BTreeMap<usize, usize> = parts.iter().flat_map(|part| part.run.table().memory()).collect();
+    distinct.values().sum()
+}
+
+/// The last record that `run` may hold.
+fn upto_for_cursors<D: RunDisk>(run: &Run<D>) -> Lsn {
+    let is_merged = run.name.area.first < run.name.area.last;
+    if is_merged && is_planted(StorageBug::MergedRunLooksOld) { run.footer().since } else { run.footer().upto }
 }

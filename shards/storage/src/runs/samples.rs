@@ -1,24 +1,36 @@
 //! Sample encodings and decoders of the parts of a run file, for [`crate::testing::Format`].
 
+use super::compression::{Compressor, DictionaryTable, Library};
 use super::format::{FOOTER_BYTES, Footer};
 pub(crate) use super::inventory::{FORMAT as INVENTORY, RunInventory};
 use super::name::Tokens;
 use super::outline::{Outline, OutlineBuilder};
-use super::record::{self, Entry, Kind, Spot, write_record};
+use super::record::{self, Codec, Entry, Kind, Spot, write_record};
 pub(crate) use super::replaced::FORMAT as REPLACED;
 use crate::filter::{FILTER_HEAD_BYTES, FilterBuilder, KeyFilter, RunFilter, seal};
+use crate::limits::{DictionaryLimits, OBJECT_BYTES_MAX};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
 use bytes::Bytes;
 use rkyv::util::AlignedVec;
+use std::sync::LazyLock;
 
 /// Returns an encoded sample run footer, with a value in every field.
 pub(crate) fn footer() -> Vec<u8> {
     let (since, upto, directory_crc) = (Lsn(3), Lsn(9), 5);
     let purgeable = Purgeable { count: 1, bytes: 100, latest: 7 };
-    Footer { since, upto, summary_at: 4096, directory_at: 8192, stretches: 2, directory_crc, purgeable }
-        .encode()
-        .to_vec()
+    Footer {
+        since,
+        upto,
+        summary_at: 4096,
+        directory_at: 8192,
+        stretches: 2,
+        directory_crc,
+        purgeable,
+        table_bytes: 90,
+    }
+    .encode()
+    .to_vec()
 }
 
 /// Decodes a run footer and encodes it again, for round-trip tests.
@@ -28,7 +40,7 @@ pub(crate) fn read_footer(bytes: &[u8]) -> Option<Vec<u8>> {
 
 pub(crate) fn record() -> Vec<u8> {
     let mut bytes = Vec::new();
-    write_record(&mut bytes, 0, b"a token of 16 bytes, and a key", Lsn(7), Kind::Object, b"an object");
+    write_record(&mut bytes, b"a token of 16 bytes, and a key", Lsn(7), Kind::Object, b"an object");
     bytes
 }
 
@@ -36,8 +48,52 @@ pub(crate) fn record() -> Vec<u8> {
 pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
     let record = record::read_record(Bytes::copy_from_slice(bytes)).ok()?;
     let mut written = Vec::new();
-    write_record(&mut written, 0, record.key(), record.lsn(), record.kind(), &record.object());
+    record::encode_record(&mut written, record.key(), record.lsn(), (record.kind(), record.codec()), record.payload());
     Some(written)
+}
+
+/// A table with one trained dictionary, and an object that was compressed with it.
+static COMPRESSED: LazyLock<(DictionaryTable, Vec<u8>)> = LazyLock::new(|| {
+    let library = Library::default();
+    library.set([(b"k".to_vec(), 3)].into(), [].into_iter(), 0);
+    let limits = DictionaryLimits { dictionary_bytes: 400, sample_bytes: 4000, training_interval_bytes: u64::MAX };
+    let mut compressor = Compressor::new(&library, limits).expect("a keyspace is compressed");
+    let mut compress = |number: u32| {
+        let object = format!(
+            r#"{{"order":{number},"customer":"customer {}","state":"waiting for the parcel service","currency":"EUR","gift":false}}"#,
+            number * 7919
+        );
+        let (codec, frame) = compressor.compress(b"a token 16 bytes\x01\0key", object.as_bytes())?;
+        (codec == Codec::Dictionary(0)).then(|| frame.to_vec())
+    };
+    let frame = (0..100).find_map(&mut compress).expect("the objects are alike");
+    (compressor.finish(), frame)
+});
+
+pub(crate) fn table() -> Vec<u8> {
+    COMPRESSED.0.encode(7)
+}
+
+pub(crate) fn table_checksum(content: &[u8]) -> u32 {
+    DictionaryTable::checksum(7, content)
+}
+
+/// Decodes a dictionary table and encodes it again. Also uses its dictionary, to check that this does not panic.
+pub(crate) fn read_table(bytes: &[u8]) -> Option<Vec<u8>> {
+    let table = DictionaryTable::decode(7, bytes)?;
+    core::hint::black_box(table.expand(Codec::Dictionary(0), &COMPRESSED.1, OBJECT_BYTES_MAX).is_ok());
+    Some(table.encode(7))
+}
+
+pub(crate) fn compressed_object() -> Vec<u8> {
+    COMPRESSED.1.clone()
+}
+
+/// Returns `frame` if it can be decompressed with the dictionary of [`table`].
+pub(crate) fn read_compressed_object(frame: &[u8]) -> Option<Vec<u8>> {
+    let object = COMPRESSED.0.expand(Codec::Dictionary(0), frame, OBJECT_BYTES_MAX).ok()?;
+    assert!(object.len() <= OBJECT_BYTES_MAX);
+    Some(frame.to_vec())
 }
 
 /// Returns an encoded sample Bloom filter. A filter is partitioned by token range. In the sample, the first partition
@@ -74,7 +130,8 @@ pub(crate) fn outline() -> Vec<u8> {
     let mut outline = OutlineBuilder::new(Tokens { from: 1 << 100, to: 9 << 100 });
     for key in 1..=9 {
         let spot = Spot { kind: Kind::Object, bytes: 3000, offset: 1096 + 3000 * key };
-        outline.add(u128::from(key) << 100, &Entry { spot, lsn: Lsn(key), digest: 0, purge_at: key % 3 });
+        outline
+            .add(u128::from(key) << 100, &Entry { spot, lsn: Lsn(key), digest: 0, purge_at: key % 3, plain_bytes: 0 });
     }
     outline.finish(7, 1 << 20).encode()
 }

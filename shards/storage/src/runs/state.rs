@@ -13,6 +13,7 @@
 
 use super::RunDisk;
 use super::compaction_signal::CompactionSignal;
+use super::compression::{Compressor, Library};
 use super::device::SharedDevice;
 use super::directory::open_runs;
 use super::index_files::{index_files, write_filter, write_outline};
@@ -63,6 +64,7 @@ pub(super) struct StoreState<D: RunDisk> {
     /// The number of superseded bytes in each run, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
     pub(super) inventory: Mutex<InventoryFile<D>>,
+    pub(super) library: Library,
 }
 
 /// Superseded run sets and runs, kept because readers may still be using them.
@@ -128,6 +130,7 @@ impl<D: RunDisk> StoreState<D> {
             unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
+            library: Library::default(),
         };
         state.update_inventory();
         state.fit_indexes(false)?;
@@ -177,7 +180,9 @@ impl<D: RunDisk> StoreState<D> {
 
     /// Calls `write` with a run writer for the temporary file `name`, then removes that file if it still exists.
     pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
-        let outcome = RunWriter::create(&self.disk, name, &self.limits).and_then(write);
+        let compressor = Compressor::new(&self.library, self.limits.dictionaries);
+        let writer = RunWriter::create(&self.disk, name, &self.limits);
+        let outcome = writer.and_then(|writer| write(writer.with_compressor(compressor)));
         if let Err(error) = remove_file(&self.disk, name) {
             tracing::debug!(name, %error, "cannot delete a partially written data file; it stays until the next start");
         }

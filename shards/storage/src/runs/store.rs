@@ -3,6 +3,7 @@
 
 use super::RunDisk;
 use super::compaction::Compacted;
+use super::compression::{CompressedBytes, CompressionSettings};
 use super::device::{SharedDevice, Unpaid};
 use super::directory::remove_old_index;
 use super::name::{RunName, Tokens};
@@ -15,7 +16,7 @@ use super::transfer::{Accept, imported_records};
 use super::writer::RunWriter;
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
-use crate::limits::{BACKGROUND_NICE, DEVICE_BURST, INDEX_ENTRY_BYTES, PAGE_BYTES, PIECE_BYTES_BEHIND, RunLimits};
+use crate::limits::{BACKGROUND_NICE, DEVICE_BURST, INDEX_ENTRY_BYTES, PIECE_BYTES_BEHIND, RunLimits};
 use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
@@ -27,6 +28,7 @@ use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::Ordering;
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -322,6 +324,20 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         }
     }
 
+    fn set_compression(&mut self, settings: CompressionSettings) {
+        let (run_set, interval) = (self.state.run_set(), self.state.limits.dictionaries.training_interval_bytes);
+        self.state.library.set(settings, run_set.parts.iter().map(|part| part.run.table()), interval);
+        self.state.signal.wake();
+    }
+
+    fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
+        self.state.compressed_bytes()
+    }
+
+    fn check_dictionaries(&mut self) {
+        self.state.recheck_tables();
+    }
+
     /// Reports missing runs (SSTables) and unreadable token ranges as lost data. The keys of a missing run are unknown,
     /// so its whole token range is reported.
     fn losses(&self) -> Vec<Wound> {
@@ -341,8 +357,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         let sum = |of: &dyn Fn(&Part<D>) -> u64| run_set.parts.iter().map(of).sum::<u64>();
         // Estimate a file's live bytes by applying the live fraction of its records to the whole file size.
         let live_bytes = |Part { run, .. }: &Part<D>| {
-            let records = run.footer().summary_at.saturating_sub(PAGE_BYTES as u64).max(1);
-            (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / records as f64) as u64
+            (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / run.record_bytes() as f64) as u64
         };
         StoreSizes {
             disk_bytes: sum(&|part| part.run.file_bytes() - part.run.usage().punched_bytes),

@@ -8,7 +8,7 @@ use super::RunDisk;
 use super::merge::{copy_record, records_of};
 use super::merged::Merged;
 use super::name::{Area, Tokens};
-use super::record::{Kind, Record, key_of, length_of, read_record};
+use super::record::{Codec, Kind, Record, damaged, key_of, length_of, read_record};
 use super::run_set::RunSet;
 use super::state::{Placement, StoreState};
 use super::writer::RunWriter;
@@ -49,6 +49,9 @@ pub(crate) fn imported_records(chunks: &[Bytes], accept: &mut Accept) -> io::Res
     for mut rest in chunks.iter().cloned() {
         while !rest.is_empty() {
             let record = read_record(rest.split_to(length_of(&rest)?.min(rest.len())))?;
+            if record.codec() != Codec::Plain {
+                return Err(damaged("a record is compressed".to_owned()));
+            }
             let (token, routed) = (token_at(record.key()), &record.key()[size_of::<u128>()..]);
             if record.kind() == Kind::Object && accept(token, routed, &record.object()) {
                 records.push(record);

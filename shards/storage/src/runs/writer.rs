@@ -4,10 +4,11 @@
 //! file behind, and the next writer replaces it.
 
 use super::RunDisk;
+use super::compression::{Compressor, DictionaryTable};
 use super::format::{FOOTER_BYTES, Footer, Stretch, encode_directory, entries, identity_of, write_entry};
 use super::name::Tokens;
 use super::outline::{Outline, OutlineBuilder};
-use super::record::{Entry, Kind, Record, Spot, write_record};
+use super::record::{Codec, Entry, Kind, Record, Spot, encode_record};
 use super::run::RunContent;
 use super::side_file::remove_file;
 use crate::disk::{DiskFile, run_ready};
@@ -56,6 +57,8 @@ pub(crate) struct RunWriter<D: RunDisk> {
     last_key: Vec<u8>,
     purgeable: Purgeable,
     filter: FilterBuilder,
+    /// `None` if all records are plain.
+    compressor: Option<Compressor>,
 }
 
 impl<D: RunDisk> RunWriter<D> {
@@ -80,7 +83,13 @@ impl<D: RunDisk> RunWriter<D> {
             last_key,
             purgeable,
             filter,
+            compressor: None,
         })
+    }
+
+    /// Sets the compressor of the run. Without one, all records are plain.
+    pub(super) fn with_compressor(self, compressor: Option<Compressor>) -> RunWriter<D> {
+        RunWriter { compressor, ..self }
     }
 
     /// Gives the run (SSTable) a smaller, less precise Bloom filter, because it is the oldest run for its tokens.
@@ -117,16 +126,40 @@ impl<D: RunDisk> RunWriter<D> {
         (!self.last_key.is_empty()).then(|| token_at(&self.last_key))
     }
 
+    /// Appends the record of a plain `object`, and compresses it if its keyspace has compression on.
     pub(crate) fn append(&mut self, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> io::Result<()> {
-        let entry = write_record(&mut self.pending, self.at, key, lsn, kind, object);
+        let compressor = self.compressor.as_mut().filter(|_| kind == Kind::Object);
+        let compressed = compressor.and_then(|compressor| compressor.compress(key, object));
+        let (codec, payload) = compressed.unwrap_or((Codec::Plain, object));
+        let offset = self.at + self.pending.len() as u64;
+        let bytes = encode_record(&mut self.pending, key, lsn, (kind, codec), payload);
+        let mut entry = Entry::of(Spot { kind, bytes, offset }, lsn, codec, object);
+        if is_planted(StorageBug::DigestOfCompressedBytes) {
+            entry.digest = xxhash_rust::xxh3::xxh3_64(payload);
+        }
         self.enter(key, &entry)
     }
 
-    /// Appends a record copied from another run (SSTable). `entry` is the record's key index entry in that run.
-    pub(crate) fn copy(&mut self, record: &Record, entry: &Entry) -> io::Result<()> {
-        let spot = Spot { offset: self.at + self.pending.len() as u64, ..entry.spot };
-        self.pending.extend_from_slice(record.bytes());
-        self.enter(record.key(), &Entry { spot, ..*entry })
+    /// Decides whether `record` of a run with the table `source` can be passed to [`RunWriter::copy`], and returns the
+    /// codec for that call. Otherwise its plain object must be appended.
+    pub(super) fn keeps(&mut self, record: &Record, entry: &Entry, source: &DictionaryTable) -> Option<Codec> {
+        match &mut self.compressor {
+            Some(compressor) => compressor.keep(record, entry, source),
+            None => Some(Codec::Plain).filter(|plain| record.codec() == *plain),
+        }
+    }
+
+    /// Appends a record of another run with its payload unchanged. `entry` is its key index entry in that run, and
+    /// `codec` its codec in this one.
+    pub(crate) fn copy(&mut self, record: &Record, entry: &Entry, codec: Codec) -> io::Result<()> {
+        let (bytes, offset) = (record.bytes().len() as u32, self.at + self.pending.len() as u64);
+        if codec == record.codec() {
+            self.pending.extend_from_slice(record.bytes());
+        } else {
+            encode_record(&mut self.pending, record.key(), record.lsn(), (record.kind(), codec), record.payload());
+        }
+        let plain_bytes = if codec == Codec::Plain { 0 } else { entry.plain_bytes };
+        self.enter(record.key(), &Entry { spot: Spot { bytes, offset, ..entry.spot }, plain_bytes, ..*entry })
     }
 
     fn enter(&mut self, key: &[u8], entry: &Entry) -> io::Result<()> {
@@ -197,7 +230,9 @@ impl<D: RunDisk> RunWriter<D> {
         let directory = encode_directory(&self.stretches);
         let directory_at = self.write_part(&directory)?;
         self.write_part(&directory)?;
+        let table = self.compressor.take().map(Compressor::finish).unwrap_or_default();
         let footer = Footer {
+            table_bytes: table.encoded_bytes() as u32,
             since,
             upto,
             summary_at,
@@ -206,6 +241,12 @@ impl<D: RunDisk> RunWriter<D> {
             directory_crc: rondo_checksum::crc32c(&directory),
             purgeable: self.purgeable,
         };
+        let identity = identity_of(&footer, &directory);
+        if !table.is_empty() {
+            let encoded = table.encode(identity);
+            let offsets = [self.write_part(&encoded)?, self.write_part(&encoded)?];
+            debug_assert_eq!((offsets, encoded.len()), (footer.tables_at(), footer.table_bytes as usize));
+        }
         let end = (self.pending.len() + FOOTER_BYTES).next_multiple_of(PAGE_BYTES);
         self.pending.resize(end - FOOTER_BYTES, 0);
         self.pending.extend_from_slice(&footer.encode());
@@ -219,11 +260,10 @@ impl<D: RunDisk> RunWriter<D> {
         if !is_planted(StorageBug::SkipStoreSync) {
             run_ready(self.file.sync_data())?;
         }
-        let identity = identity_of(&footer, &directory);
         let from = self.stretches.first().map_or(0, |first| first.token);
         let mut outline = OutlineBuilder::new(Tokens { from, to: token_at(&self.last_key) });
         entries(&summary).for_each(|(key, entry)| outline.add(token_at(key), &entry));
-        let content = RunContent { file: self.file, footer, stretches: self.stretches, identity };
+        let content = RunContent { file: self.file, footer, stretches: self.stretches, identity, table };
         Ok(WrittenRun { content, filter: self.filter.finish(identity), outline: outline.finish(identity, summary_at) })
     }
 }

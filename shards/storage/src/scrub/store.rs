@@ -59,6 +59,10 @@ pub fn check_shard_store(
                 run => run?,
             };
             found.files += 1;
+            if 0 < run.damaged_tables()? {
+                let what = "one of the two copies of the file's dictionaries is damaged".to_owned();
+                found.note(path.join(name.to_string()).display().to_string(), what);
+            }
             // Lock the file, so that compaction punches no more holes in it. Check only the token ranges that
             // compaction has not replaced, because the rest may already be holes.
             run.keep_whole();

@@ -128,6 +128,12 @@ impl ShardStore {
         None
     }
 
+    /// True if a key that is not in memory certainly has no record after `since`, and none was lost. Reads no file.
+    pub fn has_nothing_after(&self, token: u128, since: Lsn) -> bool {
+        let is_certain = !is_ingesting(&self.ingest_table, &self.importing, token) && !self.wounds.doubt(token, Lsn(0));
+        is_certain && !self.filter.may_have_after(token, since)
+    }
+
     /// Looks up a key in the cache only, for use by tests. `None` means that the key is not cached, and `Some(None)`
     /// that it is cached as absent.
     #[cfg(any(test, feature = "testing"))]

@@ -6,9 +6,10 @@ use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
 use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
-use crate::runs::Accept;
+use crate::runs::{Accept, CompressedBytes, CompressionSettings};
 use crate::wounds::Wound;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod error;
@@ -85,6 +86,14 @@ pub trait SortedStore: Send {
     /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
     /// within the little that is still free.
     fn set_full(&mut self, _is_full: bool) {}
+    /// Sets the keyspaces whose objects are compressed. Existing objects follow in the background.
+    fn set_compression(&mut self, _settings: CompressionSettings) {}
+    /// The sizes of the objects of each keyspace that is compressed, or still has compressed objects.
+    fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
+        BTreeMap::new()
+    }
+    /// Verifies the dictionaries in the store's files in the background, and rewrites the files with damaged ones.
+    fn check_dictionaries(&mut self) {}
     /// The data losses that the store has detected and the shard has not recorded yet.
     fn losses(&self) -> Vec<Wound> {
         Vec::new()

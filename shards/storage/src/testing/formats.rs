@@ -57,10 +57,14 @@ pub enum Format {
     Replaced,
     /// The list of the runs (SSTables) that must exist.
     Inventory,
+    /// The compression dictionaries of a run.
+    DictionaryTable,
+    /// An object that is compressed with a dictionary.
+    CompressedObject,
 }
 
 impl Format {
-    pub const ALL: [Format; 14] = [
+    pub const ALL: [Format; 16] = [
         Format::Manifest,
         Format::Identity,
         Format::Wounds,
@@ -75,6 +79,8 @@ impl Format {
         Format::CatalogueHeader,
         Format::Replaced,
         Format::Inventory,
+        Format::DictionaryTable,
+        Format::CompressedObject,
     ];
 
     /// Returns a valid encoded sample of this format, with a value in every field.
@@ -88,6 +94,8 @@ impl Format {
             Format::RunFilter => samples::filter(),
             Format::RunOutline => samples::outline(),
             Format::RunName => samples::name(),
+            Format::DictionaryTable => samples::table(),
+            Format::CompressedObject => samples::compressed_object(),
             Format::SegmentHeader => SEGMENT.encode(&SegmentHeader {
                 shard: 2,
                 first_lsn: Lsn(1),
@@ -114,7 +122,11 @@ impl Format {
                 let at = samples::outline_checksum_at(bytes).unwrap_or(bytes.len());
                 put_crc(bytes, at, |bytes| rondo_checksum::crc32c(&bytes[..at]));
             }
-            Format::RunName => {}
+            Format::DictionaryTable => {
+                let at = bytes.len().saturating_sub(4);
+                put_crc(bytes, at, |bytes| samples::table_checksum(&bytes[..at]));
+            }
+            Format::RunName | Format::CompressedObject => {}
             Format::Manifest
             | Format::Identity
             | Format::Wounds
@@ -144,6 +156,8 @@ impl Format {
             Format::RunFilter => samples::read_filter(bytes),
             Format::RunOutline => samples::read_outline(bytes),
             Format::RunName => samples::read_name(bytes),
+            Format::DictionaryTable => samples::read_table(bytes),
+            Format::CompressedObject => samples::read_compressed_object(bytes),
             Format::SegmentHeader => reread::<SegmentHeader>(SEGMENT, bytes),
             Format::BackupManifest => Some(BackupManifest::decode(bytes).ok()?.encode()),
             Format::CatalogueName => catalogue::samples::read_name(bytes),
@@ -280,8 +294,10 @@ mod tests {
 
     #[test]
     fn no_flipped_bit_and_no_cut_makes_another_value() {
-        // A run name has no checksum: the file system protects it.
-        for format in Format::ALL.into_iter().filter(|format| *format != Format::RunName) {
+        // A run name has no checksum: the file system protects it. A compressed object has that of its record.
+        for format in
+            Format::ALL.into_iter().filter(|format| !matches!(format, Format::RunName | Format::CompressedObject))
+        {
             let sample = format.sample();
             let check = |bytes: &[u8], what: &str| {
                 let read = format.read(bytes);

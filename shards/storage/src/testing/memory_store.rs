@@ -184,7 +184,7 @@ impl SortedStore for MemorySortedStore {
         let mut records = Vec::new();
         for ScanEntry { token, routed, object, lsn, .. } in page.entries {
             if let Some(object) = object.filter(|_| keep(token, &routed)) {
-                write_record(&mut records, 0, &stored_key(token, &routed), lsn, Kind::Object, &object);
+                write_record(&mut records, &stored_key(token, &routed), lsn, Kind::Object, &object);
             }
         }
         Ok((records.into(), page.next))

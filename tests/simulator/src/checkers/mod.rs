@@ -18,6 +18,7 @@ pub mod losses;
 pub mod lww;
 pub mod new_ring;
 pub mod runs;
+pub mod shortcuts;
 pub mod shown;
 pub mod siblings;
 pub mod status;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use rondo_protocol::object::EncodedObject;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::BackupChain;
 use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Wound};
@@ -29,6 +30,19 @@ pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> 
         return Err(format!("compaction has changed the object of {}", name(key)));
     }
     losses.first().map_or(Ok(()), |loss| Err(format!("compaction has left a gap: {loss:?}")))
+}
+
+/// Checks that the key indexes have the digests of the plain objects, which repair compares between replicas.
+pub fn check_digests(store: &dyn SortedStore, content: &Content) -> Result<(), String> {
+    let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, false);
+    for ScanEntry { token, routed, digest, .. } in page.expect("reads of the simulated disk do not fail").entries {
+        let key = (token, routed);
+        if content.get(&key).is_some_and(|object| digest != Some(EncodedObject::from_checked(object.clone()).digest()))
+        {
+            return Err(format!("the key index has a wrong digest of {}", name(&key)));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that restoring the backups yields every readable object of the store, and no key that the store lacks.

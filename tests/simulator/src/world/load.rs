@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use rondo_client::Error;
-use rondo_client::session::{Answer, Session};
+use rondo_client::session::{Answer, Session, SessionError};
 use rondo_protocol::lateness::{Awaited, HedgePolicy, Lateness};
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::wire::ErrorCode;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 
@@ -187,13 +188,19 @@ impl World {
         let (now, links) = (self.schedule.now(), &mut self.programs[index].links);
         let Some(link) = links.get_mut(&seat).filter(|link| link.connection == connection) else { return };
         let mut answers = Vec::new();
-        let mut is_broken = bytes.is_none();
+        let (mut is_broken, mut is_stopping) = (bytes.is_none(), false);
+        let mut note = |error: &SessionError| {
+            (is_broken, is_stopping) =
+                (true, matches!(error, SessionError::Rejected { code: ErrorCode::Stopping, .. }));
+        };
         link.session.receive(&bytes.unwrap_or_default());
-        while let Some(completed) = link.session.next_completed(now).inspect_err(|_| is_broken = true).ok().flatten() {
+        while let Some(completed) = link.session.next_completed(now).inspect_err(&mut note).ok().flatten() {
             answers.push((completed.tag, Some(completed.answer)));
         }
         if is_broken {
-            answers.extend(link.session.close().into_iter().map(|request| (request, None)));
+            // A stopping node has not begun the requests that it leaves unanswered.
+            let refused = || Answer::Data(Err(Error::Refused { refusal: Refusal::Stopping, retry_after: None }));
+            answers.extend(link.session.close().into_iter().map(|request| (request, is_stopping.then(refused))));
             links.remove(&seat);
         }
         answers.into_iter().for_each(|(request, answer)| self.on_answer(index, request, seat, answer));

@@ -157,6 +157,7 @@ impl World {
         self.trace.note(now, "epoch", &[topology.epoch], || format!("{seat} is the first in it: {topology:?}"));
         let has_moved =
             |old: &&Member| topology.member(old.id()).is_some_and(|member| member.peer_addr != old.peer_addr);
+        self.coverage.met_times(FaultKind::Compression, u64::from(before.compressed != topology.compressed));
         self.coverage.met_times(FaultKind::NewUsers, u64::from(before.access != topology.access));
         self.coverage.met_times(FaultKind::Moved, before.members.iter().filter(has_moved).count() as u64);
         if before.sweeps != topology.sweeps {

@@ -19,6 +19,7 @@ mod redis;
 mod registers;
 mod runs;
 mod shards;
+mod shortcuts;
 mod traffic;
 mod watch_script;
 mod watchers;
@@ -42,6 +43,7 @@ use rondo_protocol::wire::reply::DataReply;
 use crate::checkers::Violation;
 use crate::checkers::dots::Dots;
 use crate::checkers::losses::Losses;
+use crate::checkers::shortcuts::Covers;
 use crate::client::{SimClient, Target};
 use crate::cluster::Cluster;
 use crate::costs::Hardware;
@@ -101,6 +103,7 @@ pub struct World {
     pub(crate) random: Random,
     pub(crate) faults_on: bool,
     pub(crate) registers: Registers,
+    covers: Covers,
     passing: Passing,
     lists: Lists,
     redis: RedisWorld,
@@ -256,6 +259,7 @@ impl World {
             random,
             faults_on: true,
             registers: Registers::new(profile.registers, Random::from_seed(seed ^ 0x5e91_57e2)),
+            covers: Covers::default(),
             passing: Passing::default(),
             lists: Lists::new(Random::from_seed(seed ^ 0x1157_57e2)),
             redis: RedisWorld::new(Random::from_seed(seed ^ 0x4ed1_57e2)),

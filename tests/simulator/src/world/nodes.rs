@@ -38,9 +38,9 @@ const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
 };
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
 /// Half of the starts have the current version, so that most clusters are mixed, and nodes are upgraded and downgraded.
-const PEER_VERSIONS: [PeerVersion; 6] = {
-    use PeerVersion::{One, Three, Two};
-    [One, Two, Three, PeerVersion::HIGHEST, PeerVersion::HIGHEST, PeerVersion::HIGHEST]
+const PEER_VERSIONS: [PeerVersion; 8] = {
+    use PeerVersion::{Four, One, Three, Two};
+    [One, Two, Three, Four, PeerVersion::HIGHEST, PeerVersion::HIGHEST, PeerVersion::HIGHEST, PeerVersion::HIGHEST]
 };
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
@@ -146,6 +146,10 @@ impl World {
                     self.request(TopologyChange::AlterKeyspace { known, wanted });
                 }
             }
+            Fault::Compress { keyspace, is_on } => {
+                self.request(TopologyChange::SetCompression { name: keyspace.clone(), is_on: *is_on });
+            }
+            Fault::Pull { node } => self.pull_early(*node),
             Fault::RenewKeyspace => self.renew_keyspace(),
             Fault::ChangeUsers => self.change_users(),
             Fault::Abort => self.request(TopologyChange::Abort),
@@ -222,6 +226,10 @@ impl World {
     fn store_limits(&self) -> StoreLimits {
         let limits = match &self.profile {
             profile if profile.has_costs => COSTS_STORE_LIMITS,
+            // Only a key that is not in memory gets a covered answer.
+            profile if profile.is_cold && profile.pull_gap.is_some() => {
+                StoreLimits { cache_bytes_max: 600, ..COLD_STORE_LIMITS }
+            }
             profile if profile.is_cold => COLD_STORE_LIMITS,
             _ => STORE_LIMITS,
         };
@@ -383,6 +391,10 @@ impl World {
         if ends.contains(&None) {
             if node.shards().iter().all(SimShard::is_drained) {
                 self.order(seat, Driver::stop);
+                // Only the programs of a run with costs understand this notice.
+                if self.profile.has_costs {
+                    self.lives(seat).into_iter().for_each(|of| self.act(of, "notice", SimShard::end_idle_clients));
+                }
             }
             self.schedule.after(DRAIN_LOOK, Occurrence::Drained(seat, life));
             return;

@@ -167,6 +167,10 @@ impl World {
                 self.broken(violation.checker, violation.what);
             }
         }
+        // The checks read the store, which is too slow for a run with thousands of keys.
+        if !self.profile.has_costs {
+            output.shortcuts.into_iter().for_each(|shortcut| self.check_shortcut(of, shortcut));
+        }
         output.reads.into_iter().for_each(|(id, pages)| self.plan_read(of, id, pages));
         if let Some(durable_state) = output.keep {
             self.keep(of, *durable_state);

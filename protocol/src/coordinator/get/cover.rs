@@ -1,0 +1,124 @@
+//! Covered answers: a second replica confirms the local copy without reading its own.
+//!
+//! A repair cursor proves that this shard has merged everything that another replica had up to one record of its log.
+//! A get sends the cursor along. If the replica's filters rule out a later record of the key, it answers `Covered`.
+//! Merging its copy into the local one would then change nothing, so the answer counts like an equal digest.
+//! `docs/adr/0052` has the proof.
+//!
+//! Invariants:
+//!
+//! 1. A cursor is not later than the load of the local copy. A later one could cover an object that the load has
+//!    missed. So only the fetches that are sent together with that load have a cursor.
+//! 2. `Covered` counts only together with the local copy. If that is late or fails, the replica is asked again.
+//! 3. Gets that need equal copies send no cursor: those of registers and watches, and those that ask for all replicas.
+//!    Neither do fallbacks, nor gets during a ring change.
+//!
+//! One get in [`COVERS_PER_CHECK`] asks for the object behind a covered answer, and compares it with the local copy.
+
+use super::Get;
+use crate::coordinator::context::Context;
+use crate::coordinator::replica_set::ReplicaSet;
+use crate::limits::COVERS_PER_CHECK;
+use crate::node::NodeId;
+use crate::object::EncodedObject;
+use crate::planted::{Planted, is_planted};
+use crate::probe::{self, Probe};
+use crate::ticket::Ticket;
+use crate::view::ConflictPolicy;
+use crate::wire::peer::CoverAsk;
+use crate::wire::request::Level;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Covers {
+    /// True during the event in which the get starts.
+    pub(super) is_starting: bool,
+    /// The replicas that were asked with a cursor, and not again without one.
+    asked: ReplicaSet,
+    /// The replicas that have answered `Covered`.
+    pub(super) answered: ReplicaSet,
+    /// The replicas that have answered `Checked`.
+    pub(super) checked: ReplicaSet,
+}
+
+/// A covered answer that has counted towards a quorum, for the simulator to check.
+#[derive(Clone, Debug)]
+pub struct CountedCover {
+    pub ticket: Ticket,
+    pub replica: NodeId,
+    pub policy: ConflictPolicy,
+    /// The result of the get.
+    pub object: Option<EncodedObject>,
+}
+
+impl Get {
+    /// Returns the cursor for a fetch of a digest from the replica at `place`, if the get may send one.
+    pub(super) fn cover_for(&mut self, place: usize, cx: &mut Context<'_>) -> Option<CoverAsk> {
+        let (plan, state) = (&self.plan, &mut *cx.state);
+        let is_in_time = self.covers.is_starting || is_planted(Planted::CursorTakenAtHedge);
+        let has_own = plan.me.map(usize::from).is_some_and(|me| self.asked.has(me) && plan.is_replica(me));
+        let needs_equal_copies =
+            plan.policy == ConflictPolicy::Register || self.requester.is_watcher() || plan.options.level == Level::All;
+        if !is_in_time || !has_own || needs_equal_copies || state.view.next.is_some() {
+            return None;
+        }
+        let cursor = state.repair.rounds.cursor(plan.group, plan.nodes(&state.view)[place])?;
+        self.covers.asked.set(place);
+        state.stats.reads_with_cursor += 1;
+        let is_checked = state.stats.reads_with_cursor.is_multiple_of(probe::small(COVERS_PER_CHECK) as u64);
+        Some(CoverAsk { cursor, is_checked })
+    }
+
+    /// Counts the covered answers if the local copy has counted, and withdraws the cursors if it has failed.
+    #[inline]
+    pub(super) fn count_covers(&mut self) {
+        if self.covers.asked.or(self.covers.answered).is_empty() {
+            return;
+        }
+        let me = self.plan.me.map_or(0, usize::from);
+        if !self.is_merging && (self.whole.has(me) || is_planted(Planted::CoverCountsWithoutOwnCopy)) {
+            self.covers.answered.places().for_each(|place| self.plan.quorum.record_answer(place));
+        } else if self.plan.quorum.failed().has(me) {
+            self.withdraw_covers();
+        }
+    }
+
+    /// Lets the replicas that got a cursor be asked again, unless the local copy has arrived or they have counted.
+    pub(super) fn withdraw_covers(&mut self) {
+        if self.covers.asked.is_empty() || self.plan.me.is_some_and(|me| self.whole.has(me.into())) {
+            return;
+        }
+        probe::reach(Probe::CoverWithdrawn);
+        self.asked = self.asked.without(self.plan.quorum.silent(core::mem::take(&mut self.covers.asked)));
+    }
+
+    /// Counts the covered answers of a get that has reached its quorum, and judges the checked ones. Call it before
+    /// `told` is taken.
+    #[inline]
+    pub(super) fn note_covers(&self, ticket: Ticket, cx: &mut Context<'_>) {
+        for place in self.covers.answered.without(self.whole).places() {
+            if self.plan.quorum.has_answered(place) {
+                cx.state.stats.reads_covered += 1;
+                if let Some(counted) = &mut cx.state.counted_covers {
+                    let (replica, policy) = (self.plan.nodes(&cx.state.view)[place], self.plan.policy);
+                    counted.push(CountedCover { ticket, replica, policy, object: self.object.clone() });
+                }
+            }
+        }
+        self.covers.checked.places().for_each(|place| self.judge(place, cx));
+    }
+
+    /// Counts a miss if the checked object of the replica at `place` would change the local copy. The cursor is then
+    /// wrong, and the two replicas compare the whole group.
+    fn judge(&self, place: usize, cx: &mut Context<'_>) {
+        let Some(me) = self.plan.me.map(usize::from).filter(|me| self.whole.has(*me)) else { return };
+        cx.state.stats.covers_checked += 1;
+        // `told` is empty if all answers are equal.
+        let held_by = |wanted: usize| self.told.iter().find(|(place, _)| *place == wanted)?.1.as_ref();
+        let Some(theirs) = held_by(place) else { return };
+        if held_by(me).is_none_or(|own| own.merge(theirs, self.plan.policy, &mut cx.state.arena) != *own) {
+            cx.state.stats.cover_misses += 1;
+            let source = self.plan.nodes(&cx.state.view)[place];
+            cx.state.repair.rounds.distrust_cursor(self.plan.group, source, cx.now.instant);
+        }
+    }
+}

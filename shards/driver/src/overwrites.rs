@@ -1,0 +1,54 @@
+//! Lets a replica overwrite a key of a last-write-wins keyspace without reading the old object from the disk.
+//!
+//! The *floor* is a time that is not before any object outside the memtables. A copy that is later than the floor wins
+//! against whatever the runs have of its key, so it is appended at once. Hints and pulled objects keep their look-up.
+//!
+//! | Objects reach the runs by | The floor rises to |
+//! |---|---|
+//! | a checkpoint | the shard's clock when the memtable is frozen; the clock has passed every logged object |
+//! | a fill | the latest time that the fill accepts, before it begins |
+//! | an earlier run of the process | the clock bound in the log, which is above both; also to the latest time that a replica accepts at the start, because a loss may have taken that bound |
+
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::limits::CLOCK_SKEW_MAX;
+use rondo_protocol::now::Now;
+use rondo_protocol::object::EncodedObject;
+use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::ring::ObjectKey;
+
+use crate::shard::Shard;
+use crate::shortcuts::Shortcut;
+
+#[derive(Debug, Default)]
+pub(crate) struct Floor {
+    time: Hlc,
+    /// False until the first tick, which brings the wall clock.
+    is_known: bool,
+}
+
+impl Floor {
+    pub(crate) fn raise(&mut self, time: Hlc) {
+        self.time = self.time.max(time);
+    }
+
+    /// Sets the floor for the objects from before the start, unless that is done. `latest` is the shard's clock.
+    pub(crate) fn begin(&mut self, now: Now, latest: Hlc) {
+        if !core::mem::replace(&mut self.is_known, true) && !is_planted(Planted::FloorForgetsRestart) {
+            self.raise(latest.max(now.wall.plus(CLOCK_SKEW_MAX)));
+        }
+    }
+}
+
+impl Shard {
+    /// True if `object` wins against any stored object of `key`, which must not be in memory.
+    pub(crate) fn overwrites(&mut self, key: &ObjectKey, object: &EncodedObject) -> bool {
+        let is_later = self.floor.is_known && self.floor.time < object.newest().hlc;
+        let wins = (is_later || is_planted(Planted::FloorIgnored)) && self.core.is_lww_replica(key.borrowed());
+        if wins {
+            self.counters.blind_overwrites += 1;
+            let floor = self.floor.time;
+            self.note_shortcut(|| Shortcut::Overwritten { key: key.clone(), object: object.clone(), floor });
+        }
+        wins
+    }
+}

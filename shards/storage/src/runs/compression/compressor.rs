@@ -1,0 +1,249 @@
+//! Compresses the objects of one run while it is written, and builds the run's dictionary table.
+//!
+//! If a training is due, the first objects of a keyspace are its samples. They are compressed with the former
+//! dictionary, or without one. A quarter of the samples is kept out of the training, and decides whether the new
+//! dictionary is better.
+
+use super::dictionary::Dictionary;
+use super::library::{CurrentDictionary, Library};
+use super::table::{DictionaryTable, TableDictionary, TableKeyspace};
+use super::{CompressedBytes, CompressionSettings, keyspace_of};
+use crate::limits::{
+    COMPRESSED_OBJECT_BYTES_MIN, COMPRESSION_LEVEL, DictionaryLimits, RUN_DICTIONARIES_MAX, SAMPLE_BYTES_MAX,
+    SAMPLED_KEYSPACES_MAX, STORE_DICTIONARIES_MAX,
+};
+use crate::planted::{StorageBug, is_planted};
+use crate::runs::record::{Codec, Entry, Kind, Record};
+use rondo_protocol::probe::{self, Probe};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use zstd_safe::{CCtx, CDict};
+
+/// The number of bytes of an object that [`looks_random`] examines.
+const EXAMINED_BYTES: usize = 128;
+/// So many of the examined bytes differ in random data: 101 on average, rarely fewer than 88. Base64 has at most 64.
+const RANDOM_DISTINCT_BYTES_MIN: u32 = 88;
+
+pub(crate) struct Compressor {
+    library: Library,
+    settings: Arc<CompressionSettings>,
+    limits: DictionaryLimits,
+    table: DictionaryTable,
+    /// The state of each keyspace of `table`, in the same order.
+    states: Vec<KeyspaceState>,
+    indexes: BTreeMap<Vec<u8>, usize>,
+    context: CCtx<'static>,
+    frame: Vec<u8>,
+}
+
+struct KeyspaceState {
+    current: CurrentDictionary,
+    /// The tables of the current dictionary, built at its first use.
+    encoder: Option<CDict<'static>>,
+    /// `None` unless a training is due.
+    samples: Option<Samples>,
+    compressed_bytes: u64,
+}
+
+#[derive(Default)]
+struct Samples {
+    bytes: Vec<u8>,
+    lengths: Vec<usize>,
+}
+
+impl Compressor {
+    /// Returns `None` if no keyspace is compressed.
+    pub(crate) fn new(library: &Library, limits: DictionaryLimits) -> Option<Compressor> {
+        let settings = library.settings().filter(|settings| !settings.is_empty())?;
+        let (table, states, indexes, context, frame) = Default::default();
+        Some(Compressor { library: library.clone(), settings, limits, table, states, indexes, context, frame })
+    }
+
+    /// Returns the compressed form of `object`. `None` if its keyspace is not compressed, or if it does not shrink by
+    /// an eighth.
+    pub(crate) fn compress(&mut self, key: &[u8], object: &[u8]) -> Option<(Codec, &[u8])> {
+        let keyspace = self.keyspace(key)?;
+        let is_promising = COMPRESSED_OBJECT_BYTES_MIN <= object.len() && !looks_random(object);
+        let codec = is_promising.then(|| self.shrink(keyspace, object)).flatten();
+        let stored = if codec.is_some() { self.frame.len() } else { object.len() };
+        self.count(keyspace, codec, CompressedBytes { plain: object.len() as u64, stored: stored as u64 });
+        Some((codec?, &self.frame))
+    }
+
+    /// Decides whether the payload of `record` is copied unchanged from a run with the table `source`. If so, returns
+    /// its codec in this run. Otherwise the caller must pass the plain object to [`Compressor::compress`].
+    pub(crate) fn keep(&mut self, record: &Record, entry: &Entry, source: &DictionaryTable) -> Option<Codec> {
+        let Some(keyspace) = (record.kind() == Kind::Object).then(|| self.keyspace(record.key())).flatten() else {
+            return Some(Codec::Plain).filter(|plain| record.codec() == *plain);
+        };
+        let state = &self.states[keyspace];
+        let codec = match record.codec() {
+            Codec::Plain => return None,
+            Codec::Zstd if state.current.dictionary.is_some() || state.samples.is_some() => return None,
+            Codec::Zstd => Codec::Zstd,
+            Codec::Dictionary(index) => self.keep_dictionary(keyspace, source, usize::from(index))?,
+        };
+        let bytes = CompressedBytes { plain: entry.plain_bytes.into(), stored: record.payload().len() as u64 };
+        self.count(keyspace, Some(codec), bytes);
+        Some(codec)
+    }
+
+    pub(crate) fn finish(mut self) -> DictionaryTable {
+        for (keyspace, state) in self.table.keyspaces.iter().zip(&self.states) {
+            self.library.note_compressed(&keyspace.name, state.compressed_bytes);
+        }
+        if is_planted(StorageBug::MergeDropsDictionary) {
+            let has_compressed = |entry: &TableDictionary| self.states[entry.keyspace].encoder.is_some();
+            self.table.dictionaries.retain(has_compressed);
+        }
+        self.table
+    }
+
+    /// The index of the key's keyspace in the table. `None` if that keyspace is not compressed.
+    fn keyspace(&mut self, key: &[u8]) -> Option<usize> {
+        let name = keyspace_of(key)?;
+        if let Some(index) = self.indexes.get(name) {
+            return Some(*index);
+        }
+        let since = *self.settings.get(name)?;
+        let current = self.library.current(name, since);
+        self.table.keyspaces.push(TableKeyspace { name: name.to_vec(), since, bytes: CompressedBytes::default() });
+        let samples = (current.bytes_until_training == 0).then(Samples::default);
+        self.states.push(KeyspaceState { current, encoder: None, samples, compressed_bytes: 0 });
+        self.indexes.insert(name.to_vec(), self.states.len() - 1);
+        Some(self.states.len() - 1)
+    }
+
+    fn count(&mut self, keyspace: usize, codec: Option<Codec>, bytes: CompressedBytes) {
+        let total = &mut self.table.keyspaces[keyspace].bytes;
+        *total = total.and(bytes);
+        if let Some(Codec::Dictionary(index)) = codec {
+            self.table.dictionaries[usize::from(index)].served_bytes += bytes.plain;
+        }
+    }
+
+    /// Compresses `object` into `frame`. Returns `None` if that saves too little.
+    fn shrink(&mut self, keyspace: usize, object: &[u8]) -> Option<Codec> {
+        self.sample(keyspace, object);
+        let state = &mut self.states[keyspace];
+        state.compressed_bytes += object.len() as u64;
+        if state.encoder.is_none() {
+            state.encoder = state.current.dictionary.as_ref().and_then(|dictionary| dictionary.encoder());
+        }
+        let length = compress(&mut self.context, state.encoder.as_ref(), object, &mut self.frame)?;
+        if object.len() - object.len() / 8 < length {
+            return None;
+        }
+        match state.encoder.as_ref().and(state.current.dictionary.clone()) {
+            Some(dictionary) => {
+                let generation = state.current.generation;
+                self.list(TableDictionary { keyspace, generation, served_bytes: 0, dictionary }, RUN_DICTIONARIES_MAX)
+            }
+            None => Some(Codec::Zstd),
+        }
+    }
+
+    /// Takes a dictionary over from another run. A former dictionary is retired if it serves few objects there.
+    fn keep_dictionary(&mut self, keyspace: usize, source: &DictionaryTable, index: usize) -> Option<Codec> {
+        let (entry, current) = (source.dictionaries.get(index)?, &self.states[keyspace].current);
+        let is_current = current.dictionary.as_ref().is_some_and(|current| Arc::ptr_eq(current, &entry.dictionary));
+        let is_common = 2 * self.limits.sample_bytes as u64 <= entry.served_bytes;
+        if source.keyspaces[entry.keyspace].since != self.table.keyspaces[keyspace].since || !is_current && !is_common {
+            probe::reach(Probe::DictionaryRetired);
+            return None;
+        }
+        let count_max = RUN_DICTIONARIES_MAX - if is_current { 0 } else { STORE_DICTIONARIES_MAX };
+        self.list(TableDictionary { keyspace, served_bytes: 0, ..entry.clone() }, count_max)
+    }
+
+    /// Returns the codec for a dictionary, and adds it to the table unless that has `count_max` dictionaries.
+    fn list(&mut self, entry: TableDictionary, count_max: usize) -> Option<Codec> {
+        let listed = &mut self.table.dictionaries;
+        let is_same = |known: &TableDictionary| {
+            known.keyspace == entry.keyspace && Arc::ptr_eq(&known.dictionary, &entry.dictionary)
+        };
+        let index = listed.iter().position(is_same).or_else(|| {
+            let index = Some(listed.len()).filter(|count| *count < count_max)?;
+            listed.push(entry);
+            Some(index)
+        })?;
+        Some(Codec::Dictionary(index as u8))
+    }
+
+    /// Adds `object` to the samples if a training is due, and trains once there are enough.
+    fn sample(&mut self, keyspace: usize, object: &[u8]) {
+        let has_samples = |state: &&KeyspaceState| state.samples.as_ref().is_some_and(|them| !them.lengths.is_empty());
+        let state = &self.states[keyspace];
+        if state.samples.is_none()
+            || !has_samples(&state) && SAMPLED_KEYSPACES_MAX <= self.states.iter().filter(has_samples).count()
+        {
+            return;
+        }
+        let samples = self.states[keyspace].samples.get_or_insert_default();
+        let sample = &object[..object.len().min(SAMPLE_BYTES_MAX)];
+        samples.bytes.extend_from_slice(sample);
+        samples.lengths.push(sample.len());
+        let is_enough = self.limits.sample_bytes <= samples.bytes.len() && 1 < samples.lengths.len();
+        if let Some(samples) = self.states[keyspace].samples.take_if(|_| is_enough) {
+            self.train(keyspace, &samples);
+        }
+    }
+
+    fn train(&mut self, keyspace: usize, samples: &Samples) {
+        let (trained, tested) = samples.lengths.split_at(samples.lengths.len() * 3 / 4);
+        let (training_set, test_set) = samples.bytes.split_at(trained.iter().sum());
+        let mut size_with = |dictionary: Option<&Arc<Dictionary>>| {
+            let (encoder, mut rest) = (dictionary.and_then(|dictionary| dictionary.encoder()), test_set);
+            let objects = tested.iter().filter_map(|length| rest.split_off(..*length));
+            let size = |object: &[u8]| {
+                compress(&mut self.context, encoder.as_ref(), object, &mut self.frame).unwrap_or(object.len())
+            };
+            objects.map(size).sum::<usize>()
+        };
+        let former = size_with(self.states[keyspace].current.dictionary.as_ref());
+        let candidate = Dictionary::train(training_set, trained, self.limits.dictionary_bytes);
+        // Each further dictionary takes memory, so it must save a twentieth.
+        let better = candidate.filter(|candidate| 20 * size_with(Some(candidate)) <= 19 * former);
+        better.iter().for_each(|_| probe::reach(Probe::DictionaryTrained));
+        let (TableKeyspace { name, since, .. }, state) = (&self.table.keyspaces[keyspace], &mut self.states[keyspace]);
+        self.library.note_training(name, *since, better, self.limits.training_interval_bytes);
+        (state.current, state.encoder, state.compressed_bytes) = (self.library.current(name, *since), None, 0);
+    }
+}
+
+/// Compresses `object` into `frame`, and returns the frame's length.
+fn compress(context: &mut CCtx<'_>, encoder: Option<&CDict<'_>>, object: &[u8], frame: &mut Vec<u8>) -> Option<usize> {
+    frame.clear();
+    frame.reserve(zstd_safe::compress_bound(object.len()));
+    match encoder {
+        Some(encoder) => context.compress_using_cdict(frame, object, encoder).ok(),
+        None => context.compress(frame, object, COMPRESSION_LEVEL).ok(),
+    }
+}
+
+/// True if `object` is probably compressed or encrypted already. The test takes a fiftieth of the time of zstd.
+fn looks_random(object: &[u8]) -> bool {
+    // The versions at the start of an object have many zeros.
+    let value = &object[object.len().min(64)..];
+    let mut seen = [0_u64; 4];
+    for byte in value.iter().step_by((value.len() / EXAMINED_BYTES).max(1)).take(EXAMINED_BYTES) {
+        seen[usize::from(byte >> 6)] |= 1 << (byte & 63);
+    }
+    RANDOM_DISTINCT_BYTES_MIN <= seen.iter().map(|word| word.count_ones()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn random_bytes_look_random_and_text_does_not() {
+        let random = |seed: u64| {
+            (0..128).flat_map(move |word| xxhash_rust::xxh3::xxh3_64_with_seed(&[word], seed).to_le_bytes())
+        };
+        let recognised = (0..1000).filter(|seed| looks_random(&random(*seed).collect::<Vec<_>>())).count();
+        assert!(995 <= recognised, "{recognised}");
+        let base64: Vec<u8> = random(1).map(|byte| b'0' + byte % 64).collect();
+        assert!(!looks_random(&base64) && !looks_random(&[]) && !looks_random(&[7; 5000]));
+    }
+}

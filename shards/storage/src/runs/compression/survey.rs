@@ -1,0 +1,118 @@
+//! Finds the runs that compaction must rewrite for the sake of compression, and sums what compression saves.
+//!
+//! A run is rewritten in three cases:
+//! - It has compressed objects of a keyspace whose compression has been turned off since, or that was dropped.
+//! - It was written without compression for a keyspace that has it now, and that keyspace is a noticeable part of it.
+//!   Smaller parts wait for the next merge, because a rewrite would gain too little.
+//! - A copy of its dictionary table is damaged. The dictionaries are in memory, so no other replica is needed.
+
+use super::{CompressedBytes, CompressionSettings, keyspace_of};
+use crate::runs::RunDisk;
+use crate::runs::format::entries;
+use crate::runs::read_ahead::ReadAhead;
+use crate::runs::record::Kind;
+use crate::runs::run_set::{Part, RunSet};
+use crate::runs::state::{StoreState, lock};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Mutex, OnceLock};
+
+/// The number of blocks of a run's key index from which its keyspaces are estimated. Each has about 100 keys.
+const SAMPLED_STRETCHES: usize = 8;
+/// A keyspace is a noticeable part of a run if it has one in so many of its bytes.
+const NOTICEABLE_PART: u64 = 32;
+
+/// The results of examining one run.
+#[derive(Debug, Default)]
+pub(crate) struct RunSurvey {
+    /// The noticeable keyspaces, each with the estimated size of its objects as a share of all records.
+    shares: OnceLock<BTreeMap<Vec<u8>, f64>>,
+    /// Whether both copies of the dictionary table are intact; `None` until they have been read.
+    is_table_intact: Mutex<Option<bool>>,
+}
+
+impl<D: RunDisk> Part<D> {
+    /// True if the run must be rewritten. It must have been examined by [`StoreState::survey`].
+    pub(crate) fn awaits_compression(&self, settings: &CompressionSettings) -> bool {
+        let (table, survey) = (self.run.table(), &self.run.survey);
+        let mut outdated = table.keyspaces.iter().filter(|known| settings.get(&known.name) != Some(&known.since));
+        let mut noticeable = survey.shares.get().into_iter().flat_map(BTreeMap::keys);
+        outdated.any(|known| known.bytes.stored < known.bytes.plain)
+            || noticeable.any(|name| settings.contains_key(name) && table.keyspace(name).is_none())
+            || *lock(&survey.is_table_intact) == Some(false)
+    }
+
+    /// The factor by which the run's records grow if they are rewritten with `settings`; at least 1.
+    pub(crate) fn expansion(&self, settings: &CompressionSettings) -> f64 {
+        let off = self.run.table().keyspaces.iter().filter(|known| !settings.contains_key(&known.name));
+        let more: f64 = off.map(|known| known.bytes.plain.saturating_sub(known.bytes.stored) as f64).sum();
+        1.0 + more / self.run.record_bytes() as f64
+    }
+
+    fn sample_keyspaces(&self) -> io::Result<BTreeMap<Vec<u8>, f64>> {
+        let run = &*self.run;
+        let live: Vec<usize> = self.live.iter().flat_map(|tokens| run.stretches_in(*tokens)).collect();
+        let (mut objects, mut records) = (BTreeMap::<Vec<u8>, u64>::new(), 0);
+        for stretch in live.iter().step_by(live.len().div_ceil(SAMPLED_STRETCHES).max(1)) {
+            let summary = match run.summary(*stretch, &mut ReadAhead::default()) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => continue,
+                summary => summary?,
+            };
+            for (key, entry) in entries(&summary) {
+                records += u64::from(entry.spot.bytes);
+                if let Some(name) = keyspace_of(key).filter(|_| entry.spot.kind == Kind::Object) {
+                    *objects.entry(name.to_vec()).or_default() += u64::from(entry.spot.payload_bytes(key));
+                }
+            }
+        }
+        let noticeable = objects.into_iter().filter(|(_, bytes)| records <= bytes * NOTICEABLE_PART);
+        Ok(noticeable.map(|(name, bytes)| (name, bytes as f64 / records as f64)).collect())
+    }
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Examines the runs that are new, or whose tables are to be checked again.
+    pub(crate) fn survey(&self, run_set: &RunSet<D>, settings: &CompressionSettings) -> io::Result<()> {
+        for part in &run_set.parts {
+            let survey = &part.run.survey;
+            if !settings.is_empty() && survey.shares.get().is_none() {
+                let shares = part.sample_keyspaces()?;
+                survey.shares.get_or_init(|| shares);
+            }
+            if lock(&survey.is_table_intact).is_none() {
+                let is_intact = part.run.damaged_tables()? == 0;
+                if !is_intact {
+                    tracing::warn!(run = %part.run.name, "the dictionaries in a data file are damaged; rewriting it");
+                }
+                *lock(&survey.is_table_intact) = Some(is_intact);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes compaction read the dictionary tables again.
+    pub(crate) fn recheck_tables(&self) {
+        self.run_set().parts.iter().for_each(|part| *lock(&part.run.survey.is_table_intact) = None);
+        self.signal.wake();
+    }
+
+    /// The sizes of the objects of each keyspace that is compressed, or still has compressed objects.
+    pub(crate) fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
+        let (run_set, settings) = (self.run_set(), self.library.settings().unwrap_or_default());
+        let mut sums = BTreeMap::<Vec<u8>, CompressedBytes>::new();
+        for Part { run, .. } in &run_set.parts {
+            let live = run.usage().bytes() as f64;
+            let of_live = |bytes: u64| (bytes as f64 * live / run.record_bytes() as f64) as u64;
+            let listed = run.table().keyspaces.iter();
+            let listed = listed.map(|known| (&known.name, of_live(known.bytes.plain), of_live(known.bytes.stored)));
+            let plain = run.survey.shares.get().into_iter().flatten();
+            let plain = plain.filter(|(name, _)| settings.contains_key(*name) && run.table().keyspace(name).is_none());
+            let plain = plain.map(|(name, share)| (name, (share * live) as u64, (share * live) as u64));
+            for (name, plain, stored) in listed.chain(plain) {
+                let sum = sums.entry(name.clone()).or_default();
+                *sum = sum.and(CompressedBytes { plain, stored });
+            }
+        }
+        sums
+    }
+}
