@@ -76,8 +76,11 @@ impl Outstanding {
 /// Queues a message to each replica that has missed a write. The message names a node from which the replica can fetch
 /// the write. `plan` must be from the current topology epoch.
 pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
-    let (quorum, nodes) = (&plan.quorum, plan.nodes(&cx.state.view));
-    let own = plan.me.map(usize::from);
+    let quorum = &plan.quorum;
+    if quorum.replicas().places().all(|place| quorum.has_answered(place)) {
+        return;
+    }
+    let (nodes, own) = (plan.nodes(&cx.state.view), plan.me.map(usize::from));
     let has_own = own.filter(|place| quorum.has_answered(*place));
     let holder = has_own.or_else(|| (0..nodes.len()).find(|place| quorum.has_answered(*place))).or(own);
     let missed = quorum.replicas().places().filter(|place| !quorum.has_answered(*place));

@@ -119,8 +119,9 @@ impl Plan {
     }
 
     /// The preference list: the replicas, then the fallbacks. `view` must have the epoch of the plan.
+    #[inline]
     pub(crate) fn nodes<'a>(&self, view: &'a ClusterView) -> &'a [NodeId] {
-        view.placement(self.group).nodes
+        view.nodes_of(self.group.vnode)
     }
 
     /// The position of `node` in [`Plan::nodes`].

@@ -22,6 +22,12 @@ pub struct GetFrame<'a> {
 const START: [u8; 4] = [MAGIC.to_le_bytes()[0], MAGIC.to_le_bytes()[1], FRAME_VERSION, Opcode::Get as u8];
 
 impl<'a> GetFrame<'a> {
+    /// False if `buffer` certainly does not begin with a get.
+    #[inline]
+    pub fn may_begin(buffer: &[u8]) -> bool {
+        buffer.starts_with(&START)
+    }
+
     /// Parses the get request at the front of `buffer`. `None` if the first frame is incomplete or anything but a valid
     /// get.
     #[inline]

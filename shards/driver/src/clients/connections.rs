@@ -12,7 +12,7 @@ use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
-use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello};
+use rondo_protocol::wire::{ErrorCode, ErrorReply, GetFrame, ServerHello};
 
 use super::answers::{KeyspacePlace, ReplyCounters};
 use super::binary::{BinaryGets, next_command};
@@ -184,7 +184,7 @@ impl Connections {
             let asked = if connection.rest.is_some() {
                 self.next_item(client, now.instant)
             } else {
-                if self.take_gets(client, &mut BinaryGets, now, own) != 0 {
+                if GetFrame::may_begin(&connection.incoming) && self.take_gets(client, &mut BinaryGets, now, own) != 0 {
                     continue;
                 }
                 match next_command(&mut self.all.get_mut(client)?.incoming) {
