@@ -69,7 +69,7 @@ pub struct BenchOptions {
     only: Option<Part>,
     /// The rondo binary of another version: compare each case with it and with Redis, in alternating turns. With
     /// `--only idle`, the CPU of its idle cluster, measured at the same time, is the budget for this version. With
-    /// `--only slo`, it gets the same load of all keys.
+    /// `--only slo`, it gets the same load of all keys. With `--only big`, it takes turns in the rows `cost`.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     /// With `--only clients`: the class path of Jedis and its dependencies. Debian has no Redis client for Java.

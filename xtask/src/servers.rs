@@ -251,6 +251,10 @@ impl Cluster {
         self.admins[0]
     }
 
+    pub fn admins(&self) -> &[SocketAddr] {
+        &self.admins
+    }
+
     /// The data directory of a node.
     pub fn data_of(&self, index: usize) -> PathBuf {
         self.directory.path().join(format!("n{index}"))

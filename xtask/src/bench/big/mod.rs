@@ -4,11 +4,12 @@
 //! Servers run one after the other, each in a cgroup whose limit includes the page cache. That needs root.
 
 mod cluster;
+mod cost;
 mod one_shard;
 mod scaling;
 mod server;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum, value_parser};
 
@@ -67,6 +68,8 @@ enum Rows {
     Scaling,
     /// Three nodes: a restart, anti-entropy, and the rebuild of an empty disk.
     Cluster,
+    /// Three nodes: device reads, CPU and space, with and without compression, in turns with the program of --beside.
+    Cost,
 }
 
 impl BigOptions {
@@ -79,11 +82,12 @@ impl BigOptions {
     }
 
     /// The disk space for the largest chosen part: its data, 50 % more for merges, and a gigabyte for logs.
-    fn disk_bytes_needed(&self, keys: u64) -> u64 {
+    fn disk_bytes_needed(&self, keys: u64, memory_mib: u64) -> u64 {
         let parts = [
             (self.wants_one_shard(), keys, VALUE_BYTES),
             (self.wants(Rows::Scaling), self.scaling_keys.saturating_mul(10), SMALL_VALUE_BYTES),
             (self.wants(Rows::Cluster), self.cluster_keys.saturating_mul(3), VALUE_BYTES),
+            (self.wants(Rows::Cost), cost::COPIES_ON_DISK * cost::keys(memory_mib), VALUE_BYTES),
         ];
         let data = parts.into_iter().filter(|(is_wanted, ..)| *is_wanted);
         let data = data.map(|(_, keys, value)| keys.saturating_mul(value as u64 + OBJECT_OVERHEAD_BYTES)).max();
@@ -95,6 +99,8 @@ impl BigOptions {
 struct Setup<'a> {
     options: &'a BigOptions,
     harness: Harness,
+    /// The program of another version.
+    beside: Option<&'a Path>,
     /// The number of 1 KB keys for load, get, mix and job.
     keys: u64,
     case_seconds: u64,
@@ -107,14 +113,16 @@ pub fn measure(bench: &BenchOptions, report: &mut Report) -> Result<(), String> 
     let shortened = |seconds: u64| if bench.quick { seconds / 10 } else { seconds }.max(1);
     let (case_seconds, mix_seconds) = (shortened(options.case_seconds), shortened(options.mix_seconds));
     let keys = bench.harness.keys.unwrap_or(KEYS);
-    let harness = Harness::new(&bench.harness, dist("rondo"), options.disk_bytes_needed(keys))?;
-    let setup = Setup { options, harness, keys, case_seconds, mix_seconds };
+    let harness =
+        Harness::new(&bench.harness, dist("rondo"), options.disk_bytes_needed(keys, bench.harness.memory_mib))?;
+    let setup = Setup { options, harness, beside: bench.beside.as_deref(), keys, case_seconds, mix_seconds };
 
     type Part = fn(&Setup<'_>, &mut Report) -> Result<(), String>;
-    let parts: [(bool, Part); 3] = [
+    let parts: [(bool, Part); 4] = [
         (options.wants_one_shard(), one_shard::measure),
         (options.wants(Rows::Scaling), scaling::measure),
         (options.wants(Rows::Cluster), cluster::measure),
+        (options.wants(Rows::Cost), cost::measure),
     ];
     let wanted = parts.into_iter().filter(|(is_wanted, _)| *is_wanted && check_interrupt().is_ok());
     let errors: Vec<String> = wanted.filter_map(|(_, part)| part(&setup, report).err()).collect();

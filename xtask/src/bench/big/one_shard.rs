@@ -93,7 +93,8 @@ fn measure_kvrocks(setup: &Setup<'_>, figures: &mut Figures, report: &mut Report
         .map_err(|error| format!("{error}. conda-forge has the package kvrocks; --kvrocks names the program"))?;
     let (version, cache) = (String::from_utf8_lossy(&version), setup.harness.memory_mib / 4);
     report.note(&format!("{}: block cache of {cache} MiB, no compression, puts are not synced.", version.trim()));
-    let server = LimitedServer::kvrocks(&program, setup.harness.memory_mib)?;
+    // The values are random.
+    let server = LimitedServer::kvrocks(&program, setup.harness.memory_mib, "rocksdb.compression no\n")?;
     let measured = measure_server(setup, ("Kvrocks", &server), figures, |highest| options.mix_rate.unwrap_or(highest));
     measured.map_err(|error| server.explain(&error))
 }

@@ -41,15 +41,13 @@ impl LimitedServer {
         LimitedServer::start((program, &["serve", "--config"]), memory_mib, (clients, Some(admin)), configure)
     }
 
-    /// Starts Kvrocks with a quarter of the memory as block cache. Compression is off, because the values are random.
-    pub(super) fn kvrocks(program: &Path, memory_mib: u64) -> Result<LimitedServer, String> {
+    /// Starts Kvrocks with a quarter of the memory as block cache. `settings` are further configuration lines.
+    pub(super) fn kvrocks(program: &Path, memory_mib: u64, settings: &str) -> Result<LimitedServer, String> {
         let clients = free_address()?;
         let (host, port, cache) = (clients.ip(), clients.port(), memory_mib / 4);
         let configure = |data: &Path| {
             let data = data.display();
-            format!(
-                "bind {host}\nport {port}\ndir \"{data}\"\nrocksdb.block_cache_size {cache}\nrocksdb.compression no\n"
-            )
+            format!("bind {host}\nport {port}\ndir \"{data}\"\nrocksdb.block_cache_size {cache}\n{settings}")
         };
         LimitedServer::start((program, &["-c"]), memory_mib, (clients, None), configure)
     }
@@ -89,6 +87,14 @@ impl LimitedServer {
         self.admin.map_or_else(Vec::new, |admin| series(admin, name))
     }
 
+    /// Makes Kvrocks merge all its files, in the background.
+    pub(super) fn compact(&self) -> Result<(), String> {
+        match answer(self.process.address, "COMPACT") {
+            Ok([b'+', ..]) => Ok(()),
+            other => Err(format!("COMPACT was answered {other:?}")),
+        }
+    }
+
     /// Sends SIGKILL and starts it again. Returns the time until it is ready.
     pub(super) fn kill_and_restart(&mut self) -> Result<Duration, String> {
         Usage::of(&self.pids())?;
@@ -110,7 +116,7 @@ impl LimitedServer {
     fn wait_until_ready(&self) -> Result<(), String> {
         let is_ready = || match self.admin {
             Some(admin) => http_get(admin, "/health/ready").is_ok(),
-            None => answers_ping(self.process.address).unwrap_or(false),
+            None => answer(self.process.address, "PING").is_ok_and(|answer| &answer == b"+PONG"),
         };
         let is_alive = || check_interrupt().and_then(|()| Usage::of(&self.pids())).map(drop);
         let waited = wait_within("the server", READY_WITHIN, || is_alive().is_err() || is_ready());
@@ -125,10 +131,11 @@ pub fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
     lines.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok()).collect()
 }
 
-fn answers_ping(address: SocketAddr) -> std::io::Result<bool> {
+/// The first bytes of the reply to a Redis command.
+fn answer(address: SocketAddr, command: &str) -> std::io::Result<[u8; 5]> {
     let (mut stream, mut answer) = (TcpStream::connect(address)?, [0; 5]);
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    stream.write_all(b"PING\r\n")?;
+    stream.write_all(format!("{command}\r\n").as_bytes())?;
     stream.read_exact(&mut answer)?;
-    Ok(&answer == b"+PONG")
+    Ok(answer)
 }

@@ -17,11 +17,17 @@ pub struct LoadGenerator {
     target: [String; 2],
     keys: u64,
     value_bytes: usize,
+    is_json: bool,
 }
 
 impl LoadGenerator {
     pub fn new(harness: &Harness, target: [String; 2], keys: u64, value_bytes: usize) -> LoadGenerator {
-        LoadGenerator { program: harness.loadgen.clone(), target, keys, value_bytes }
+        LoadGenerator { program: harness.loadgen.clone(), target, keys, value_bytes, is_json: false }
+    }
+
+    /// Makes the values JSON records, which compress.
+    pub fn with_json(self, is_json: bool) -> LoadGenerator {
+        LoadGenerator { is_json, ..self }
     }
 
     /// Writes each key once, to all its replicas, so that the slowest one leaves no work to repair.
@@ -81,7 +87,7 @@ impl LoadGenerator {
 
     pub fn writing(&self, verb: &str) -> Command {
         let mut command = self.command(verb);
-        command.arg(format!("--value-size={}", self.value_bytes));
+        command.arg(format!("--value-size={}", self.value_bytes)).args(self.is_json.then_some("--values=json"));
         command
     }
 

@@ -1,0 +1,234 @@
+//! The cost of requests and data on three nodes with four times as much data as memory: device reads, CPU and space.
+//!
+//! Up to three clusters run at once and take turns: the program of `--beside`, this version, and this version with
+//! compression. Each figure is the median of its turns.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::Setup;
+use super::server::{LimitedServer, series};
+use crate::bench::harness::OBJECT_OVERHEAD_BYTES;
+use crate::bench::harness::load_generator::{LoadGenerator, without_failures};
+use crate::bench::harness::process::{Usage, settle};
+use crate::bench::harness::table::{Goal, Row, grouped};
+use crate::bench::report::Report;
+use crate::bench::{VALUE_BYTES, number, say};
+use crate::proc::output;
+use crate::servers::{Cluster, Server, wait_within};
+
+/// Three clusters of three nodes.
+pub(super) const COPIES_ON_DISK: u64 = 9;
+const TURNS: usize = 3;
+const CONNECTIONS: usize = 48;
+/// The requests a second of three shards in the example of `docs/capacity.md`.
+const SHARD_RATE: u64 = 12_500;
+/// The rate at which latencies are compared.
+const CALM_RATE: u64 = 4000;
+/// Every repair cursor advances within this time.
+const CURSOR_TIME: Duration = Duration::from_secs(65);
+const QUIET_FOR: Duration = Duration::from_secs(2);
+/// Shards publish their counters within this time.
+const REPORT_TIME: Duration = Duration::from_millis(400);
+
+/// The number of keys whose values are four times the memory of a node.
+pub(super) fn keys(memory_mib: u64) -> u64 {
+    4 * (memory_mib << 20) / VALUE_BYTES as u64
+}
+
+/// A cluster that holds all keys.
+struct Loaded {
+    cluster: Cluster,
+    generator: LoadGenerator,
+    /// The CPU of all nodes for one key of the load, with its checkpoints and merges.
+    load_micros: f64,
+}
+
+/// The cost of one request, on all nodes together.
+#[derive(Clone, Copy)]
+struct Cost {
+    device_reads: f64,
+    cpu_micros: f64,
+    cross_rack_bytes: f64,
+    get_p99_millis: f64,
+}
+
+const UNKNOWN: Cost =
+    Cost { device_reads: f64::NAN, cpu_micros: f64::NAN, cross_rack_bytes: f64::NAN, get_p99_millis: f64::NAN };
+
+pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
+    let (keys, rondo) = (keys(setup.harness.memory_mib), setup.harness.rondo.as_path());
+    report.note(&format!(
+        "`cost`: {} keys of 1 KB, {} MiB for each node.",
+        grouped(keys as i64),
+        setup.harness.memory_mib
+    ));
+    let plain = Loaded::start(setup, rondo, (keys, true), false)?;
+    let compressed = Loaded::start(setup, rondo, (keys, true), true)?;
+    let loaded_at = Instant::now();
+    let other = setup.beside.map(|program| Loaded::start(setup, program, (keys, true), false)).transpose()?;
+    let kvrocks = kvrocks_bytes(setup, keys / 8).inspect_err(|why| eprintln!("SKIPPED: Kvrocks: {why}")).ok();
+    thread::sleep(CURSOR_TIME.saturating_sub(loaded_at.elapsed()));
+
+    let (space, other_space) = (compressed.key_bytes(keys), other.as_ref().map_or(f64::NAN, |it| it.key_bytes(keys)));
+    report.add_row(Row::new("disk bytes of a JSON record without compression", plain.key_bytes(keys), ""));
+    report.add_row(Row::new("with compression", space, "").beside(kvrocks).with_goal(Goal::KvrocksTimesAtMost(1.0)));
+    report.add_row(times("the same, of the other program", space, other_space, 0.5));
+    report.add_row(Row::new("CPU of loading a record, with merges", plain.load_micros, "us"));
+    report.add_row(Row::new("with compression", compressed.load_micros, "us"));
+    measure_requests(setup, [other.as_ref(), Some(&plain), Some(&compressed)], report)?;
+    drop((plain, compressed, other));
+
+    let random =
+        |is_compressed| Loaded::start(setup, rondo, (keys / 16, false), is_compressed).map(|it| it.load_micros);
+    let turns = (0..TURNS).map(|_| Ok(random(true)? / random(false)?)).collect::<Result<Vec<f64>, String>>()?;
+    report.add_row(times("CPU of loading random values with compression, of that without", median(turns), 1.0, 1.05));
+    Ok(())
+}
+
+fn measure_requests(setup: &Setup<'_>, clusters: [Option<&Loaded>; 3], report: &mut Report) -> Result<(), String> {
+    let [other, plain, compressed] = in_turns(setup, clusters, 1.0, None)?;
+    report.add_row(Row::new("device reads of a cold quorum get", plain.device_reads, "").with_goal(Goal::AtMost(1.15)));
+    report.add_row(Row::new("those of the other program", other.device_reads, ""));
+    report.add_row(Row::new("its CPU at the highest rate", plain.cpu_micros, "us"));
+    report.add_row(times("the same, of the other program", plain.cpu_micros, other.cpu_micros, 0.7));
+    report.add_row(times("with compression, of that without", compressed.cpu_micros, plain.cpu_micros, 1.15));
+    report.add_row(Row::new("its bytes between racks", plain.cross_rack_bytes, ""));
+
+    let [_, plain, compressed] = in_turns(setup, [None, clusters[1], clusters[2]], 1.0, Some(CALM_RATE))?;
+    report.add_row(Row::new(format!("its P99 at {CALM_RATE} a second"), plain.get_p99_millis, "ms"));
+    report.add_row(times("with compression, of that without", compressed.get_p99_millis, plain.get_p99_millis, 1.0));
+
+    let [other, plain, compressed] = in_turns(setup, clusters, 0.9, Some(SHARD_RATE))?;
+    let what = format!("90 % gets at {SHARD_RATE} requests a second: device reads of a get");
+    report.add_row(Row::new(what, plain.device_reads / 0.9, "").with_goal(Goal::AtMost(1.15)));
+    report.add_row(Row::new("CPU of a request", plain.cpu_micros, "us"));
+    report.add_row(Row::new("with compression", compressed.cpu_micros, "us"));
+    report.add_row(Row::new("that of the other program", other.cpu_micros, "us"));
+
+    let [other, plain, _] = in_turns(setup, [clusters[0], clusters[1], None], 0.0, Some(CALM_RATE))?;
+    report.add_row(Row::new("device reads of an overwrite", plain.device_reads, "").with_goal(Goal::AtMost(0.1)));
+    report.add_row(Row::new("those of the other program", other.device_reads, ""));
+    report.add_row(Row::new("its bytes between racks", plain.cross_rack_bytes, ""));
+    Ok(())
+}
+
+fn times(what: &str, figure: f64, base: f64, most: f64) -> Row {
+    Row::new(what, figure / base, "x").with_goal(Goal::AtMost(most))
+}
+
+/// Measures requests with this share of gets on each cluster in turn, at `rate` or else at the highest one.
+fn in_turns(
+    setup: &Setup<'_>,
+    clusters: [Option<&Loaded>; 3],
+    reads: f64,
+    rate: Option<u64>,
+) -> Result<[Cost; 3], String> {
+    say(&format!("{:.0} % gets, in turns", 100.0 * reads));
+    let mut costs: [Vec<Cost>; 3] = Default::default();
+    for (cluster, place) in (0..TURNS).flat_map(|_| clusters.into_iter().zip(0..)) {
+        let measure =
+            |loaded: &Loaded| loaded.cost(setup, reads, rate).map_err(|error| loaded.cluster.with_logs(error));
+        costs[place].push(cluster.map_or(Ok(UNKNOWN), measure)?);
+    }
+    Ok(costs.map(|turns| {
+        let of = |figure: fn(&Cost) -> f64| median(turns.iter().map(figure).collect());
+        Cost {
+            device_reads: of(|cost| cost.device_reads),
+            cpu_micros: of(|cost| cost.cpu_micros),
+            cross_rack_bytes: of(|cost| cost.cross_rack_bytes),
+            get_p99_millis: of(|cost| cost.get_p99_millis),
+        }
+    }))
+}
+
+fn median(mut figures: Vec<f64>) -> f64 {
+    figures.sort_by(f64::total_cmp);
+    figures[figures.len() / 2]
+}
+
+impl Loaded {
+    fn start(
+        setup: &Setup<'_>,
+        program: &Path,
+        (keys, is_json): (u64, bool),
+        is_compressed: bool,
+    ) -> Result<Loaded, String> {
+        say(&format!("{}: loading {keys} keys{}", program.display(), if is_compressed { ", compressed" } else { "" }));
+        let cluster = Cluster::start_limited(program, 3, &["--redis-listen="], Some(setup.harness.memory_mib))?;
+        cluster.wait_until_in_sync()?;
+        if is_compressed {
+            let admin = format!("--admin={}", cluster.admin());
+            output(Command::new(program).args(["keyspace", "alter", "default", "--compression=zstd", &admin]))?;
+        }
+        let target = ["--addr".to_owned(), cluster.addresses()];
+        let generator = LoadGenerator::new(&setup.harness, target, keys, VALUE_BYTES).with_json(is_json);
+        let mut loaded = Loaded { cluster, generator, load_micros: 0.0 };
+        let before = Usage::of(&loaded.pids())?;
+        loaded.generator.load().map_err(|error| loaded.cluster.with_logs(error))?;
+        wait_within("the repair", setup.harness.wait_limit, || loaded.cluster.is_in_sync())?;
+        settle(&loaded.pids(), QUIET_FOR, setup.harness.wait_limit)?;
+        loaded.load_micros = (Usage::of(&loaded.pids())?.cpu_micros - before.cpu_micros) / keys as f64;
+        Ok(loaded)
+    }
+
+    fn pids(&self) -> Vec<u32> {
+        self.cluster.nodes.iter().map(Server::pid).collect()
+    }
+
+    /// The sum of a metric over all nodes.
+    fn sum(&self, name: &str) -> f64 {
+        self.cluster.admins().iter().flat_map(|admin| series(*admin, name)).sum()
+    }
+
+    /// The disk bytes of one copy of a key, among those that have left the memtables.
+    fn key_bytes(&self, keys: u64) -> f64 {
+        let in_memory = self.sum("rondo_memtable_bytes") / (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) as f64;
+        self.sum("rondo_store_disk_bytes") / (3.0 * keys as f64 - in_memory)
+    }
+
+    fn cost(&self, setup: &Setup<'_>, reads: f64, rate: Option<u64>) -> Result<Cost, String> {
+        let counters = || {
+            thread::sleep(REPORT_TIME);
+            let looked_up = self.sum("rondo_store_device_reads_total") + self.sum("rondo_store_slow_lookups_total");
+            (looked_up, self.sum("rondo_cross_rack_sent_bytes_total"))
+        };
+        let (before, used) = (counters(), Usage::of(&self.pids())?);
+        let result: Value = match rate {
+            Some(rate) => without_failures(self.generator.open_loop(reads, CONNECTIONS, setup.case_seconds, rate)?)?,
+            None => self.generator.closed_loop(reads, CONNECTIONS, setup.case_seconds)?,
+        };
+        let (cpu_micros, after) = (Usage::of(&self.pids())?.cpu_micros - used.cpu_micros, counters());
+        let done = number(&result, "done");
+        Ok(Cost {
+            device_reads: (after.0 - before.0) / done,
+            cpu_micros: cpu_micros / done,
+            cross_rack_bytes: (after.1 - before.1) / done,
+            get_p99_millis: number(&result["get"], "p99_micros") / 1e3,
+        })
+    }
+}
+
+/// The bytes of Kvrocks' data files for a JSON record, after a full compaction. Its shipped configuration file
+/// chooses Snappy; without a file it compresses nothing.
+fn kvrocks_bytes(setup: &Setup<'_>, keys: u64) -> Result<f64, String> {
+    let program = setup.options.kvrocks.as_deref().unwrap_or(Path::new("kvrocks"));
+    output(Command::new(program).arg("--version"))?;
+    let server = LimitedServer::kvrocks(
+        program,
+        setup.harness.memory_mib.max(1024),
+        "rocksdb.compression snappy\nrocksdb.compression_start_level 0\n",
+    )?;
+    server.load_generator(setup, keys, VALUE_BYTES).with_json(true).load().map_err(|error| server.explain(&error))?;
+    server.compact()?;
+    settle(&server.pids(), QUIET_FOR, setup.harness.wait_limit)?;
+    let files = fs::read_dir(server.directory.path().join("data/db")).map_err(|error| error.to_string())?;
+    let tables = files.flatten().filter(|file| file.path().extension().is_some_and(|kind| kind == "sst"));
+    let sizes = tables.map(|file| file.metadata().map(|file| file.len()));
+    Ok(sizes.sum::<Result<u64, _>>().map_err(|error| error.to_string())? as f64 / keys as f64)
+}
