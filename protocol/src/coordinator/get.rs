@@ -78,6 +78,8 @@ pub(crate) struct Get {
     silent: ReplicaSet,
     /// The refusal reason of the replica that failed most recently.
     refusal: Refusal,
+    /// The replicas whose answer came from another epoch, and that have not been asked again.
+    other_epoch: ReplicaSet,
     covers: Covers,
 }
 
@@ -127,6 +129,7 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         hedge: Hedge::NotDue,
         silent: ReplicaSet::NONE,
         refusal: Refusal::NotEnoughReplicas,
+        other_epoch: ReplicaSet::NONE,
         covers: Covers::default(),
     };
     let ticket = operations.insert(Operation::Get(get), Some(wake));
@@ -196,7 +199,7 @@ impl Get {
     ) -> Progress {
         let Some(place) = self.plan.place_asked(from, cx) else { return Progress::Waits };
         match answer {
-            _ if epoch != self.plan.epoch => self.on_refusal(place, Refusal::EpochTooOld),
+            _ if epoch != self.plan.epoch => return self.on_other_epoch(place, ticket, cx),
             FetchAnswer::Nothing => self.on_object(place, None, cx),
             FetchAnswer::Object(object) => self.on_object(place, Some(object), cx),
             FetchAnswer::Digest(digest) => self.on_digest(place, digest, cx),
@@ -228,6 +231,7 @@ impl Get {
         // The get is waiting for a slow disk or peer. Copy the key, so that it does not pin the request's receive
         // buffer for that long.
         self.key = self.key.copied();
+        self.ask_again_in_epoch(ticket, cx);
         let others = self.plan.quorum.replicas();
         if self.next_to_ask(others, cx).is_none() {
             return (Progress::Waits, deadline);

@@ -6,9 +6,12 @@
 
 use super::Get;
 use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::Progress;
 use crate::coordinator::replica_set::ReplicaSet;
+use crate::limits::EPOCH_RETRY_AFTER;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
+use crate::wire::reply::Refusal;
 
 impl Get {
     /// Sends read requests to more nodes until a quorum is possible. At least one node is asked for the full object
@@ -32,6 +35,32 @@ impl Get {
             && let Some(place) = self.next_to_tell_whole(self.plan.quorum.replicas(), cx)
         {
             self.ask(place, true, ticket, cx);
+        }
+    }
+
+    /// Counts an answer from another epoch as a failure. If the get goes on, it asks that replica again after a pause:
+    /// the epochs are soon equal, whereas the replica that it waits for instead may be dead.
+    pub(super) fn on_other_epoch(&mut self, place: usize, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        self.on_refusal(place, Refusal::EpochTooOld);
+        match self.advance(ticket, cx) {
+            Progress::Waits if self.plan.is_replica(place) => {
+                self.other_epoch.set(place);
+                let now = cx.now.instant;
+                Progress::WaitsUntil(self.plan.deadline.min(now + EPOCH_RETRY_AFTER.max(now - self.begun)))
+            }
+            progress => progress,
+        }
+    }
+
+    /// Asks the reachable replicas that have answered in another epoch for their full objects.
+    pub(super) fn ask_again_in_epoch(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
+        for place in core::mem::take(&mut self.other_epoch).without(self.whole).places() {
+            if cx.state.is_reachable(self.plan.nodes(&cx.state.view)[place], self.plan.group.vnode) {
+                let mut again = ReplicaSet::NONE;
+                again.set(place);
+                self.plan.quorum.ask_again(again);
+                self.ask(place, true, ticket, cx);
+            }
         }
     }
 
