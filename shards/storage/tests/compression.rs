@@ -27,7 +27,7 @@ fn token(key: u64) -> u128 {
     u128::from(key) << 120 | u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15))
 }
 
-/// What the objects of one `shape` have in common. It does not compress by itself, so only a dictionary helps.
+/// The common part of the objects of one `shape`. It does not compress by itself, so only a dictionary helps.
 fn common_part(shape: u8) -> Vec<u8> {
     large(shape, 400).iter().map(|byte| b'a' + byte % 26).collect()
 }
