@@ -50,14 +50,14 @@ pub(crate) struct KeyList {
     /// keys are found, because most virtual nodes may be empty.
     span: usize,
     round: Round,
-    /// Nodes that have not answered in time, or cannot list keys.
+    /// Nodes that have not answered in time. They are asked only if the others make no quorum.
     silent: Vec<NodeId>,
     /// The refusals so far: each entry is a replica and the virtual node whose keys it refused to list.
     refusing: Vec<(NodeId, VNode)>,
     /// The reason for the most recent refusal by a replica.
     refusal: Refusal,
-    /// A node whose software version is too old to list keys.
-    too_old: Option<NodeId>,
+    /// Nodes whose software version is too old to list keys.
+    too_old: Vec<NodeId>,
 }
 
 /// One round of a key listing: the requests to the replicas of a batch of virtual nodes, and their results.
@@ -116,7 +116,7 @@ pub(super) fn start(
         silent: Vec::new(),
         refusing: Vec::new(),
         refusal: Refusal::NotEnoughReplicas,
-        too_old: None,
+        too_old: Vec::new(),
     };
     ask(Box::new(list), operations, cx);
 }
@@ -124,7 +124,11 @@ pub(super) fn start(
 /// Starts a round of key listing requests to replicas. Each round has a new ticket (operation ID), so late answers to
 /// earlier rounds are ignored.
 fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if let Err(refusal) = list.plan(cx) {
+    let planned = list.plan(cx).or_else(|_| {
+        list.silent.clear();
+        list.plan(cx)
+    });
+    if let Err(refusal) = planned {
         return list.refuse(refusal, cx);
     }
     let asks: Vec<(PeerShard, KeyAsk)> =
@@ -241,17 +245,22 @@ fn conclude(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.answer_after(list.begun, None, list.requester, reply);
 }
 
-/// Handles a timeout of a key listing. Repeats the current requests without the replicas that have not answered, or
-/// fails the listing if its deadline has passed.
+/// Handles a timeout of a key listing. Repeats the current requests without the replicas that have not answered. If no
+/// other replica can take their place, waits for them until the deadline.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(mut list) = take(ticket, operations) else { return };
-    if list.deadline <= cx.now.instant {
-        let refusal = list.refusal;
-        return list.refuse(refusal, cx);
+    let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
+    let deadline = list.deadline;
+    if deadline <= cx.now.instant {
+        list.refuse(list.refusal, cx);
+        return drop(operations.remove(ticket));
     }
-    let silent = list.round.asked.iter().filter(|asked| asked.answer.is_none()).map(|asked| asked.peer.node);
-    list.silent.extend(silent);
-    ask(list, operations, cx);
+    let round = core::mem::take(&mut list.round);
+    list.silent.extend(round.asked.iter().filter(|asked| asked.answer.is_none()).map(|asked| asked.peer.node));
+    if list.plan(cx).is_ok() {
+        return ask_again(ticket, operations, cx);
+    }
+    list.round = round;
+    operations.wake_at(ticket, deadline);
 }
 
 /// Handles the loss of the link to `peer`. If the key listing is still waiting for that peer's answer, the listing asks
@@ -266,8 +275,7 @@ pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlig
 /// Handles a `peer` whose software is too old to list keys: repeats the listing's current requests without that node.
 pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
-    list.too_old = Some(peer.node);
-    list.silent.push(peer.node);
+    list.too_old.push(peer.node);
     ask(list, operations, cx);
 }
 
@@ -348,7 +356,8 @@ impl KeyList {
         let can_answer = |place: &usize| {
             let node = nodes[*place];
             let is_there = if node == view.me { own == Some(*place) } else { cx.state.is_reachable(node, vnode) };
-            is_there && !self.silent.contains(&node) && !self.refusing.contains(&(node, vnode))
+            let is_passed_over = self.silent.contains(&node) || self.too_old.contains(&node);
+            is_there && !is_passed_over && !self.refusing.contains(&(node, vnode))
         };
         let mut asked = ReplicaSet::NONE;
         for place in own.into_iter().chain(quorum.replicas().places()).filter(can_answer) {
@@ -365,8 +374,8 @@ impl KeyList {
     }
 
     fn refuse(&self, refusal: Refusal, cx: &mut Context<'_>) {
-        let reply = match self.too_old {
-            Some(node) if refusal == Refusal::NotEnoughReplicas => {
+        let reply = match self.too_old.last() {
+            Some(&node) if refusal == Refusal::NotEnoughReplicas => {
                 let name = cx.state.view.ring.node(node).map_or_else(|| node.to_string(), |node| node.name.to_string());
                 DataReply::PeerTooOld { name: name.into() }
             }
