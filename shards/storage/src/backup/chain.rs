@@ -138,7 +138,13 @@ impl Chain {
 
     /// Opens a reader for the keys with these tokens. It opens only the files that may have such keys.
     pub fn read_tokens(&self, tokens: RangeInclusive<u128>) -> Result<ChainReader, BackupError> {
-        ChainReader::open(self, Tokens { from: *tokens.start(), to: *tokens.end() })
+        self.read_keys(tokens, &[])
+    }
+
+    /// Opens a reader for the keys with these tokens whose routed form begins with `prefix`. Of other keys it reads only
+    /// the index. For a single token that is one index block in each backup of the chain.
+    pub fn read_keys(&self, tokens: RangeInclusive<u128>, prefix: &[u8]) -> Result<ChainReader, BackupError> {
+        ChainReader::open(self, Tokens { from: *tokens.start(), to: *tokens.end() }, prefix)
     }
 }
 

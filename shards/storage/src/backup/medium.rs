@@ -3,7 +3,7 @@
 use super::bucket::{Bucket, ListedFile, ObjectFile};
 use super::error::BackupError;
 use super::manifest::MANIFEST;
-use super::prefetch::{Downloaders, Prefetch};
+use super::prefetch::{Access, Downloaders, Prefetch};
 use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, RawFile, Wrapped, wrapped_file};
 use crate::error::sync_directory;
@@ -80,7 +80,7 @@ impl Medium {
         let file: io::Result<Box<dyn RawFile>> = match self {
             Medium::Directory(_) => File::open(&path).map(|file| Box::new(file) as _),
             Medium::Bucket(bucket) => {
-                let prefetch = Prefetch::new(&Downloaders::new(bucket), BUCKET_AHEAD_BYTES);
+                let prefetch = Prefetch::new(&Downloaders::new(bucket), BUCKET_AHEAD_BYTES, Access::Sequential);
                 prefetch.start();
                 ObjectFile::open(bucket, name, Some(prefetch)).map(|file| Box::new(file) as _)
             }

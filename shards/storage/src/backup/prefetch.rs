@@ -15,6 +15,21 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// A selective read counts as near the one before it if it begins at most this many bytes later. Downloading that much
+/// takes less time than a request of its own.
+const NEAR_BYTES_MAX: u64 = 512 << 10;
+/// A selective stream reads ahead after this many near reads in a row. Scattered keys rarely make so many by chance.
+const NEAR_READS_MIN: u32 = 8;
+
+/// How much of its files a reader needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Access {
+    /// All records: each stream reads ahead from its first read on.
+    Sequential,
+    /// Some records: a stream reads ahead only while its reads are near each other.
+    Selective,
+}
+
 /// The threads that download the chunks of one chain of backups. They end when this value is dropped.
 #[derive(Debug)]
 pub(super) struct Downloaders {
@@ -36,6 +51,7 @@ pub(super) struct Prefetch {
     downloaders: Arc<Downloaders>,
     /// How far each stream reads ahead.
     window_bytes: u64,
+    access: Access,
     /// False while the files are being opened, which reads a little of each.
     is_started: AtomicBool,
     /// The object that is being read, and its streams in the order of their offsets.
@@ -48,6 +64,8 @@ struct Stream {
     begin: u64,
     /// The offset of the last read.
     offset: u64,
+    /// The number of reads in a row that were near the one before.
+    near_reads: u32,
     /// Consecutive chunks, of which the first contains `offset`.
     chunks: VecDeque<Chunk>,
 }
@@ -94,10 +112,10 @@ impl Downloaders {
 
 impl Prefetch {
     /// Creates a reader that keeps about `memory_bytes` ahead, in both streams together.
-    pub(super) fn new(downloaders: &Arc<Downloaders>, memory_bytes: u64) -> Arc<Prefetch> {
+    pub(super) fn new(downloaders: &Arc<Downloaders>, memory_bytes: u64, access: Access) -> Arc<Prefetch> {
         let window_bytes = (memory_bytes / 2).max(2 * BUCKET_CHUNK_BYTES_MIN);
         let (is_started, current) = Default::default();
-        Arc::new(Prefetch { downloaders: downloaders.clone(), window_bytes, is_started, current })
+        Arc::new(Prefetch { downloaders: downloaders.clone(), window_bytes, access, is_started, current })
     }
 
     pub(super) fn start(&self) {
@@ -117,13 +135,16 @@ impl Prefetch {
         let streams = &mut current.1;
         let index = streams.iter().rposition(|stream| stream.offset <= offset).unwrap_or_else(|| {
             streams.drain(..streams.len().saturating_sub(1));
-            streams.insert(0, Stream { begin: offset, offset, chunks: VecDeque::new() });
+            streams.insert(0, Stream { begin: offset, offset, near_reads: 0, chunks: VecDeque::new() });
             0
         });
         let end = offset + buffer.len() as u64;
         let limit = streams.get(index + 1).map_or(length, |next| next.begin).max(end);
         let stream = &mut streams[index];
-        stream.offset = offset;
+        let is_near = offset - stream.offset <= NEAR_BYTES_MAX;
+        (stream.offset, stream.near_reads) = (offset, if is_near { stream.near_reads.saturating_add(1) } else { 0 });
+        let reads_ahead = self.access == Access::Sequential || NEAR_READS_MIN <= stream.near_reads;
+        let limit = if reads_ahead { limit } else { end };
         stream.chunks.retain(|chunk| offset < chunk.range.end);
         let chunk_bytes =
             (self.window_bytes / BUCKET_WINDOW_CHUNKS).clamp(BUCKET_CHUNK_BYTES_MIN, BUCKET_CHUNK_BYTES_MAX);

@@ -10,7 +10,7 @@ use super::error::BackupError;
 use super::manifest::ShardPart;
 use super::medium::Medium;
 use super::parallel::in_parallel;
-use super::prefetch::{Downloaders, Prefetch};
+use super::prefetch::{Access, Downloaders, Prefetch};
 use crate::limits::{BUCKET_AHEAD_BYTES, SCAN_AHEAD_BYTES};
 use crate::record::Lsn;
 use crate::runs::{Merged, RunName, Source, Tokens, shard_of};
@@ -28,6 +28,10 @@ pub struct ChainReader {
     /// The path of the newest backup.
     path: PathBuf,
     merged: Merged<BackupDisk>,
+    /// Only keys whose routed form begins with these bytes are read.
+    prefix: Vec<u8>,
+    /// The number of keys that were skipped because they lack `prefix`.
+    skipped: u64,
     /// For object storage, the first file of each shard of each backup, until the first record is read.
     cold: Vec<Source<BackupDisk>>,
     /// The paths of the sorted files that are being merged, indexed by file number.
@@ -80,18 +84,24 @@ struct Wanted<'a> {
 
 /// Lists the files of `chain` that overlap `tokens`, oldest backup first. In object storage, each shard of each backup
 /// gets a share of the read-ahead in proportion to its size, because all are read at the same rate of tokens.
-fn files_of(chain: &Chain, tokens: Tokens) -> Vec<Wanted<'_>> {
+fn files_of(chain: &Chain, tokens: Tokens, access: Access) -> Vec<Wanted<'_>> {
     let downloaders = match chain.repository.medium() {
         Medium::Directory(_) => None,
         Medium::Bucket(bucket) => Some(Downloaders::new(bucket)),
     };
+    // The virtual nodes of the shards are interleaved, so a file of each shard spans a given token.
+    let (vnode_bits, shards) = (chain.newest().vnode_bits, chain.newest().shards.len() as u16);
+    let only_shard = (tokens.from == tokens.to).then(|| shard_of(tokens.from, vnode_bits, shards));
     let all_bytes: f64 = chain.links().iter().map(|link| link.bytes() as f64).sum();
     let mut files = Vec::new();
     for (link, part) in chain.links().iter().flat_map(|link| link.shards.iter().map(move |part| (link, part))) {
+        if only_shard.is_some_and(|shard| shard != part.shard) {
+            continue;
+        }
         let share = part.runs.iter().map(|file| file.bytes as f64).sum::<f64>() / all_bytes.max(1.0);
         let (mut disk, before) = (chain.disk_of(link), files.len());
-        disk.prefetch =
-            downloaders.as_ref().map(|shared| Prefetch::new(shared, (share * BUCKET_AHEAD_BYTES as f64) as u64));
+        let memory_bytes = (share * BUCKET_AHEAD_BYTES as f64) as u64;
+        disk.prefetch = downloaders.as_ref().map(|shared| Prefetch::new(shared, memory_bytes, access));
         for (index, file) in part.runs.iter().enumerate() {
             let Some(tokens) = tokens.and(Tokens { from: file.from, to: file.to }) else { continue };
             let path = chain.repository.backup_path(&link.id).join(&file.name);
@@ -108,8 +118,9 @@ fn warm(source: &Source<BackupDisk>) -> io::Result<()> {
 }
 
 impl ChainReader {
-    pub(super) fn open(chain: &Chain, tokens: Tokens) -> Result<ChainReader, BackupError> {
-        let wanted: Vec<(u32, Wanted<'_>)> = (0..).zip(files_of(chain, tokens)).collect();
+    pub(super) fn open(chain: &Chain, tokens: Tokens, prefix: &[u8]) -> Result<ChainReader, BackupError> {
+        let access = if prefix.is_empty() && tokens.from < tokens.to { Access::Sequential } else { Access::Selective };
+        let wanted: Vec<(u32, Wanted<'_>)> = (0..).zip(files_of(chain, tokens, access)).collect();
         let opened = in_parallel(&wanted, |(number, file)| {
             file.disk.open_run(file.part, file.index, RunName { number: *number, ..RunName::at(1) })
         });
@@ -120,12 +131,15 @@ impl ChainReader {
             match run {
                 Ok(run) => {
                     let source = Source { run: Arc::new(run), tokens: vec![tokens] };
-                    cold.extend((is_first && disk.prefetch.is_some()).then(|| source.clone()));
+                    let is_cold = is_first && disk.prefetch.is_some() && access == Access::Sequential;
+                    cold.extend(is_cold.then(|| source.clone()));
                     runs.push(source);
                 }
                 Err(error) => {
                     let what = BackupError::io("open", &path)(error).damage()?;
-                    let (tokens, keys) = ((tokens.from, tokens.to), Some(part.runs[index].records));
+                    // The manifest does not say how many of the file's keys have the prefix.
+                    let (tokens, keys) =
+                        ((tokens.from, tokens.to), prefix.is_empty().then_some(part.runs[index].records));
                     missing.push((part.shard, Wound::of_store(tokens, Lsn(part.upto), keys, &what, unix_seconds())));
                     unusable.insert(path.clone());
                 }
@@ -136,7 +150,9 @@ impl ChainReader {
         let (vnode_bits, path) = (newest.vnode_bits, chain.repository.backup_path(&newest.id));
         let wounds = newest.shards.iter().map(|part| part.wounds.clone()).collect();
         let (merged, losses) = (Merged::new(runs, SCAN_AHEAD_BYTES), Losses::default());
-        let mut reader = ChainReader { path, merged, cold, files, unusable, vnode_bits, wounds, losses };
+        let (prefix, skipped) = (prefix.to_vec(), 0);
+        let mut reader =
+            ChainReader { path, merged, prefix, skipped, cold, files, unusable, vnode_bits, wounds, losses };
         missing.into_iter().for_each(|(shard, wound)| reader.lose(shard.into(), wound));
         Ok(reader)
     }
@@ -144,6 +160,11 @@ impl ChainReader {
     /// The losses found so far. Complete once [`ChainReader::next_entry`] has returned `None`.
     pub fn losses(&self) -> &Losses {
         &self.losses
+    }
+
+    /// The number of keys that were skipped so far because they lack the prefix.
+    pub fn skipped(&self) -> u64 {
+        self.skipped
     }
 
     /// Returns the token ranges with lost data, for each shard. They include what the node had lost before the backup,
@@ -185,6 +206,10 @@ impl ChainReader {
             let Some(newest) = newest else { return Ok(None) };
             let (lsn, file) = (newest.entry.lsn, &self.files[self.merged.run_of(&newest).name.number as usize]);
             let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
+            if !routed.starts_with(&self.prefix) {
+                self.skipped += 1;
+                continue;
+            }
             let shard = self.shard_of(token);
             if self.wounds[shard].doubt(token, lsn) {
                 self.losses.withheld += 1;
