@@ -430,3 +430,29 @@ fn a_scrub_that_is_due_begins_by_itself_and_is_noted() {
     assert!(is_noted, "{jobs}");
     assert_eq!((&jobs["jobs"][0]["kind"], &jobs["jobs"][0]["state"]), (&"scrub".into(), &"done".into()), "{jobs}");
 }
+
+#[test]
+fn the_tables_of_status_and_backup_list_fit_80_columns_and_a_pipe_gets_whole_rows() {
+    let mut cluster = TestCluster::start(3, 1);
+    let shell = crate::support::shell::Shell::beside(&cluster);
+    for value in ["1", "2", "3"] {
+        cluster.put("key", value);
+        shell.run("rondo backup create --cluster --to backups");
+    }
+    shell.run("rm $(ls backups/*-n0/*.run | head -1) && echo x > $(ls backups/*-n1/manifest | tail -1)");
+    cluster.node(2).kill();
+    let starts_row = |line: &&str| line.starts_with(['n', '2']) && line.contains("  ");
+    for (command, rows, cell) in
+        [("rondo status", 3, "no: "), ("rondo backup list backups", 9, "no: its file shard-000-0000.run is missing")]
+    {
+        let (_, piped) = shell.try_run(&format!("env -u COLUMNS {command}"));
+        let table: Vec<&str> = piped.lines().skip_while(|line| !starts_row(line)).take(rows).collect();
+        assert!(table.len() == rows && table.iter().all(starts_row) && piped.contains(cell), "{piped}");
+
+        let (_, narrow) = shell.try_run(&format!("COLUMNS=80 {command}"));
+        let from_first_row = narrow.lines().skip_while(|line| !starts_row(line));
+        let table: Vec<&str> = from_first_row.take_while(|line| !line.contains("the whole cluster")).collect();
+        assert!(table.iter().all(|line| line.chars().count() <= 80), "{narrow}");
+        assert!((rows..=4 * rows).contains(&table.len()) && narrow.contains(cell), "{narrow}");
+    }
+}
