@@ -1,5 +1,7 @@
 //! A restore through the ring restores all data unchanged, or reports the missing keys.
 
+mod keys;
+
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 

@@ -12,12 +12,12 @@ use rondo_storage::planted::{StorageBug, is_planted};
 
 use super::CommonBackup;
 
-const LATEST: &str = "latest";
+pub(crate) const LATEST: &str = "latest";
 
-/// A cluster backup that was chosen by name.
+/// A cluster backup that was chosen by a name or a time.
 pub(crate) struct ChosenBackup {
     pub(crate) common: CommonBackup,
-    /// The names of the later, incomplete cluster backups that `latest` has passed over.
+    /// The names of the later, incomplete backups that `latest` or the time has passed over.
     pub(crate) passed_over: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ fn latest(listing: &Listing, place: &Path) -> Result<ChosenBackup, BackupError> 
 
 /// Describes two data directories of one node that made backups at the same time, as long as the last one of the copy
 /// is there.
-fn fork(listing: &Listing) -> Option<String> {
+pub(super) fn fork(listing: &Listing) -> Option<String> {
     listing.heads.iter().find_map(|copy| {
         let original = copy.original_among(&listing.heads)?.part.as_ref();
         let part = copy.part.as_ref().filter(|part| listing.find(&part.id).is_some())?;

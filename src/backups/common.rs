@@ -42,21 +42,32 @@ impl CommonBackup {
                 named.entry(name).or_default().insert(&manifest.node, (listed, manifest));
             }
         }
-        let common = |(name, parts): (&str, BTreeMap<&str, (&Listed, &BackupManifest)>)| {
-            let listed = || parts.values().map(|(listed, _)| *listed);
-            CommonBackup {
-                name: name.to_owned(),
-                keyspace: parts.values().find_map(|(_, manifest)| manifest.keyspace.clone()),
-                ids: listed().map(|part| part.id.clone()).collect(),
-                broken: listed().filter(|part| part.usable().is_none()).map(|part| part.id.clone()).collect(),
-                has_losses: parts.values().any(|(_, manifest)| !manifest.losses().is_empty()),
-                order: listed().map(Listed::order).max().unwrap_or(0),
-                coverage: judge(listed().filter_map(Listed::usable)),
-            }
-        };
-        let mut commons: Vec<CommonBackup> = named.into_iter().map(common).collect();
+        let mut commons: Vec<CommonBackup> = named
+            .into_iter()
+            .map(|(name, parts)| CommonBackup::of(name, &Vec::from_iter(parts.into_values())))
+            .collect();
         commons.sort_by_key(|common| common.order);
         commons
+    }
+
+    /// Presents a node's backup as a cluster backup with one part. `None` if it is unreadable, or a part of another.
+    pub(super) fn of_one_node(listed: &Listed) -> Option<CommonBackup> {
+        let manifest = listed.manifest.as_ref().ok()?;
+        let is_alone = manifest.cover.as_ref().is_none_or(|cover| cover.common.is_none());
+        is_alone.then(|| CommonBackup::of(&listed.id, &[(listed, manifest)]))
+    }
+
+    fn of(name: &str, parts: &[(&Listed, &BackupManifest)]) -> CommonBackup {
+        let listed = || parts.iter().map(|(listed, _)| *listed);
+        CommonBackup {
+            name: name.to_owned(),
+            keyspace: parts.iter().find_map(|(_, manifest)| manifest.keyspace.clone()),
+            ids: listed().map(|part| part.id.clone()).collect(),
+            broken: listed().filter(|part| part.usable().is_none()).map(|part| part.id.clone()).collect(),
+            has_losses: parts.iter().any(|(_, manifest)| !manifest.losses().is_empty()),
+            order: listed().map(Listed::order).max().unwrap_or(0),
+            coverage: judge(listed().filter_map(Listed::usable)),
+        }
     }
 
     /// True if this cluster backup is undamaged and complete: every member's backup is intact, and no keys are missing.
@@ -66,7 +77,14 @@ impl CommonBackup {
 
     /// True if this cluster backup contains every key, even without its damaged member backups.
     pub(crate) fn holds_all_keys(&self) -> bool {
-        self.broken.len() < self.ids.len() && self.coverage.is_whole() == Some(true)
+        self.holds_keys_of(None)
+    }
+
+    /// Like [`CommonBackup::holds_all_keys`], but if a `keyspace` is given, keys of the others may be missing.
+    pub(super) fn holds_keys_of(&self, keyspace: Option<&str>) -> bool {
+        let Coverage { unknown, gaps, .. } = &self.coverage;
+        let has_gap = gaps.iter().any(|gap| keyspace.is_none_or(|only| only == gap.keyspace));
+        self.broken.len() < self.ids.len() && unknown.is_empty() && !has_gap
     }
 
     pub(crate) fn to_json(&self) -> Value {

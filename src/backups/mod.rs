@@ -2,6 +2,7 @@
 //!
 //! `rondo_storage::backup` has the format, and [`crate::jobs`] makes the backups.
 
+mod by_time;
 mod choice;
 mod common;
 mod directory;
@@ -15,7 +16,8 @@ mod s3_failure;
 pub(crate) mod schedule;
 mod scheduled_place;
 
-pub(crate) use choice::{ChosenBackup, find_backup, vanished};
+pub(crate) use by_time::{backup_at, newest_with_keyspace};
+pub(crate) use choice::{ChosenBackup, LATEST, find_backup, vanished};
 pub(crate) use common::CommonBackup;
 pub(crate) use location::Location;
 pub(crate) use record::{BackupRecord, RecordFile, age_line, last_backup};

@@ -11,7 +11,8 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
-use super::merged::{Merged, Restored, Selection, now};
+use super::merged::{Merged, Restored, now};
+use super::selection::Selection;
 use super::slice::Slice;
 use crate::cli::text::ttl_word;
 use crate::cli::{Exit, Failure, bar_of, eprint_line};
@@ -65,7 +66,7 @@ pub(super) fn check(
             let name = restored.key.keyspace();
             found.entry(name.to_vec()).or_default().count(&restored, keyspaces.get(name));
         }
-        bar.set_position(merged.read);
+        bar.set_position(merged.position());
     }
     bar.finish_and_clear();
     // Ignore keyspaces that no backup manifest lists: they were dropped before the backups were made.

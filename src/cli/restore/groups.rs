@@ -29,7 +29,10 @@ impl Groups {
         let (mut keys, mut bytes) = (Vec::from_iter(self.held.take()), 0);
         while !self.is_over && keys.len() < RESTORE_GROUP_KEYS && bytes < RESTORE_GROUP_BYTES {
             match self.merged.next()? {
-                Some(Ok(restored)) if restored.values.is_empty() => self.tally.deleted += 1,
+                Some(Ok(restored)) if restored.values.is_empty() => {
+                    self.tally.deleted += 1;
+                    self.tally.expired += u64::from(restored.has_expired_value);
+                }
                 Some(Ok(restored)) => {
                     if keys.first().is_some_and(|first| first.key.keyspace() != restored.key.keyspace()) {
                         self.held = Some(restored);
@@ -47,7 +50,7 @@ impl Groups {
                     self.tally.lost = self.merged.losses();
                 }
             }
-            self.bar.set_position(self.merged.read);
+            self.bar.set_position(self.merged.position());
         }
         Ok(keys)
     }

@@ -14,6 +14,7 @@ use rondo_protocol::view::ConflictPolicy;
 use rondo_storage::backup::{BackupManifest, Chain, ChainReader, Losses};
 use rondo_storage::sorted_store::ScanEntry;
 
+use super::selection::{SelectedKeys, Selection};
 use super::slice::Slice;
 use crate::cli::{Exit, Failure};
 use crate::config::keyspaces::parse_policy;
@@ -24,34 +25,21 @@ pub(super) struct Restored {
     pub(super) key: ObjectKey,
     /// The live values with their expiry times, oldest first. Empty if the key was deleted or all values have expired.
     pub(super) values: Vec<(Bytes, Option<Hlc>)>,
-}
-
-/// Selects which keyspaces to restore: all, or a single one that may be renamed.
-pub(super) enum Selection<'a> {
-    All,
-    One { name: &'a str, new_name: &'a str },
-}
-
-impl<'a> Selection<'a> {
-    /// Returns the keyspace into which the backed-up `keyspace` is restored, or `None` if it is not selected.
-    pub(super) fn destination(&self, keyspace: &'a str) -> Option<&'a str> {
-        match self {
-            Selection::All => Some(keyspace),
-            Selection::One { name, new_name } => (*name == keyspace).then_some(new_name),
-        }
-    }
+    /// True if the backup has a value that has expired.
+    pub(super) has_expired_value: bool,
 }
 
 /// Merging iterator over the keys of all backups.
 pub(super) struct Merged {
     sources: Vec<(ChainReader, Option<ScanEntry>)>,
     policies: HashMap<Vec<u8>, ConflictPolicy>,
-    /// For a single-keyspace restore, the keyspace's name in the backup and the name under which it is restored.
-    only: Option<(String, String)>,
+    /// For a single-keyspace restore, the name under which it is restored, and its keys. The readers skip the other
+    /// keyspaces.
+    only: Option<(String, SelectedKeys)>,
     /// The total number of records in all backups, or the share of one slice. A key may appear in several backups, so
     /// this is an upper estimate of the number of keys.
     pub(super) records: u64,
-    pub(super) read: u64,
+    read: u64,
     arena: BytesMut,
 }
 
@@ -67,9 +55,9 @@ impl Merged {
         let mut merged = Merged {
             sources: Vec::new(),
             policies: policies_of(chains),
-            only: match *selection {
+            only: match selection {
                 Selection::All => None,
-                Selection::One { name, new_name } => Some((name.to_owned(), new_name.to_owned())),
+                Selection::One { new_name, keys, .. } => Some(((*new_name).to_owned(), keys.clone())),
             },
             records: chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum::<u64>()
                 / u64::from(slice.count),
@@ -77,11 +65,16 @@ impl Merged {
             arena: BytesMut::new(),
         };
         for chain in chains {
-            let mut reader = chain.read_tokens(slice.tokens())?;
+            let mut reader = chain.read_keys(selection.tokens(slice), &selection.routed_prefix())?;
             let head = reader.next_entry()?;
             merged.sources.push((reader, head));
         }
         Ok(merged)
+    }
+
+    /// The number of records that were read or skipped so far.
+    pub(super) fn position(&self) -> u64 {
+        self.read + self.sources.iter().map(|(reader, _)| reader.skipped()).sum::<u64>()
     }
 
     /// The data found to be unreadable in the backups so far. The result is complete once the last key has been read.
@@ -95,17 +88,18 @@ impl Merged {
     /// be decoded, the inner `Err` holds the key's name.
     pub(super) fn next(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
         loop {
-            let (next, only) = (self.next_of_any_keyspace()?, &self.only);
-            let (Some(Ok(Restored { key, values })), Some((name, new_name))) = (&next, only) else { return Ok(next) };
-            if key.keyspace() == name.as_bytes() {
-                let renamed = ObjectKey::new(new_name.as_bytes(), key.key())
-                    .ok_or_else(|| format!("key {}", key.key().escape_ascii()));
-                return Ok(Some(renamed.map(|key| Restored { key, values: values.clone() })));
+            let (next, only) = (self.next_stored()?, &self.only);
+            let (Some(Ok(restored)), Some((new_name, keys))) = (&next, only) else { return Ok(next) };
+            let key = restored.key.key();
+            if keys.contains(key) {
+                let renamed =
+                    ObjectKey::new(new_name.as_bytes(), key).ok_or_else(|| format!("key {}", key.escape_ascii()));
+                return Ok(Some(renamed.map(|key| Restored { key, ..restored.clone() })));
             }
         }
     }
 
-    fn next_of_any_keyspace(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
+    fn next_stored(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
         let heads = self.sources.iter().filter_map(|(_, head)| head.as_ref());
         let Some(first) = heads.map(|entry| (entry.token, entry.routed.clone())).min() else { return Ok(None) };
         let mut objects = Vec::new();
@@ -122,8 +116,10 @@ impl Merged {
         // If the keyspace's conflict policy is unknown, keep all concurrent values (siblings). That is the safer
         // choice: users can notice an extra value, but not a missing one.
         let policy = self.policies.get(key.keyspace()).copied().unwrap_or(ConflictPolicy::Siblings);
-        let object = merge(objects, policy, &mut self.arena);
-        Ok(Some(object.map(|object| Restored { key, values: live_values(&object, now()) }).ok_or_else(name)))
+        let Some(object) = merge(objects, policy, &mut self.arena) else { return Ok(Some(Err(name()))) };
+        let values = live_values(&object, now());
+        let has_expired_value = values.len() < object.siblings().filter(|one| one.kind.value().is_some()).count();
+        Ok(Some(Ok(Restored { key, values, has_expired_value })))
     }
 }
 

@@ -6,17 +6,20 @@ mod fit;
 mod groups;
 mod lost;
 mod merged;
+mod moment;
 mod put;
+mod selection;
 mod settings;
 mod slice;
+mod source;
 mod staging;
 mod tally;
 
 use std::path::{Path, PathBuf};
 
 use rondo_protocol::view::Keyspace;
-use rondo_storage::backup::{BackupError, Chain, Repository};
-use rondo_storage::{Engine, Keyring};
+use rondo_storage::Engine;
+use rondo_storage::backup::{Chain, Repository};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::cluster_key::{ClusterKeyFlag, location_of};
@@ -25,17 +28,25 @@ use super::http_client::AdminAddress;
 use super::target::{Target, node_addresses};
 use super::text::parse_address;
 use super::{admin_port, eprint_line};
-use crate::backups::{ChosenBackup, find_backup};
-use merged::Selection;
+use selection::{RestoredKeyFlags, Selection};
 use settings::{Destination, Settings, restore_keyspace};
 use slice::Slice;
+use source::RestoreSource;
 
 pub(crate) const HELP: &str = "Examples:
   rondo backup restore s3://acme-backups/rondo latest --cluster --admin-port /var/lib/rondo/admin.sock
   rondo backup restore /backup/rondo latest --keyspace carts --as carts-of-yesterday
+  rondo backup restore /backup/rondo yesterday --keyspace carts --key 7 --existing overwrite
+  rondo backup restore /backup/rondo '2026-11-25 14:00' --keyspace carts --prefix user:7:
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --addr 10.0.0.1:7600
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --with /backup/rondo:20261125T195118.004Z-n2 --with …
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --to-data /var/lib/rondo --shards 8
+
+A time selects the newest complete backup that began at or before it: yesterday (24 hours ago), 36h, '2 days ago', 14:00,
+'yesterday 14:00', 2026-11-25 (its start), '2026-11-25 14:00'. It is local time, unless Z, UTC or an offset such as +02:00 follows.
+
+With --key or --prefix, the command exits with 1 if the backup has no such key. If a key has another value in the cluster, it is
+kept and the command exits with 3, unless --existing says what to do. A restore never deletes a key.
 
 Through the ring (all but the last): every value is put as a client would put it, so the cluster may have any number of nodes. A
 backup is of one node; list those of all nodes with --with, and each key is merged from all of them before it is put. If they do not
@@ -65,14 +76,15 @@ pub(super) enum Existing {
 pub(crate) struct RestoreArguments {
     /// The directory of backups, or s3://BUCKET/PREFIX
     dir: PathBuf,
-    /// The ID of a cluster or node backup, or `latest`; its parent backups are read too
+    /// The ID of a cluster or node backup, `latest`, or a time such as `yesterday` or `36h`
+    #[arg(value_name = "ID|TIME")]
     id: String,
     /// Further backups to merge in, such as those of other nodes
     #[arg(long, value_name = "DIR:ID")]
     with: Vec<String>,
-    /// How to treat keys that already exist in the cluster
-    #[arg(long, value_enum, default_value_t = Existing::Skip)]
-    existing: Existing,
+    /// How to treat keys that already exist in the cluster [default: skip]
+    #[arg(long, value_enum)]
+    existing: Option<Existing>,
     /// If a keyspace cannot store a key unchanged, restore as much as it allows, for example with a shorter TTL
     #[arg(long)]
     fit: bool,
@@ -82,6 +94,8 @@ pub(crate) struct RestoreArguments {
     /// Restore only this keyspace, and create it if it is missing
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
+    #[command(flatten)]
+    keys: RestoredKeyFlags,
     /// Restore the keyspace given by --keyspace under this name
     #[arg(long = "as", value_name = "NAME", requires = "keyspace")]
     new_name: Option<String>,
@@ -114,25 +128,32 @@ pub(crate) struct RestoreArguments {
 pub(crate) fn restore(arguments: &RestoreArguments) -> Outcome {
     allow_many_files();
     let keyring = arguments.key.keyring()?;
-    let mut chains = chains(&arguments.dir, &keyring, &arguments.id)?;
-    for source in &arguments.with {
-        let Some((dir, id)) = source.rsplit_once(':') else {
+    let selection = arguments.keys.selection(arguments.keyspace.as_deref(), arguments.new_name.as_deref())?;
+    let find = |place: &Path, typed: &str| {
+        let repository = Repository::open(location_of(place)?.open()?, &keyring)?;
+        RestoreSource::find(repository, typed, selection.keyspace())
+    };
+    let mut source = find(&arguments.dir, &arguments.id)?;
+    for further in &arguments.with {
+        let Some((dir, id)) = further.rsplit_once(':') else {
             return Err(Failure::new(Exit::BadInput, "--with expects DIR:ID"));
         };
-        chains.extend(self::chains(&PathBuf::from(dir), &keyring, id)?);
+        source.chains.extend(find(Path::new(dir), id)?.chains);
     }
     match &arguments.to_data {
-        Some(data) => data_dir::restore(chain_of_node(&chains, arguments.name.as_deref())?, data, &keyring, arguments),
-        None if arguments.cluster => restore_cluster(&chains, arguments),
-        None => restore_keys(&chains, arguments),
+        Some(data) => {
+            data_dir::restore(chain_of_node(&source.chains, arguments.name.as_deref())?, data, &keyring, arguments)
+        }
+        None if arguments.cluster => restore_cluster(&source, arguments),
+        None => restore_keys(&source, &selection, arguments),
     }
 }
 
-fn restore_cluster(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
-    let settings = Settings::of(chains);
+fn restore_cluster(source: &RestoreSource, arguments: &RestoreArguments) -> Outcome {
+    let settings = Settings::of(&source.chains);
     let destination = Destination::examine(arguments.find_admin()?, &settings)?;
     destination.restore_keyspaces(&settings)?;
-    let exit = put::restore(destination.connect(&arguments.target)?, chains, &Selection::All, arguments)?;
+    let exit = put::restore(destination.connect(&arguments.target)?, source, &Selection::All, arguments)?;
     if exit == Exit::Unknown {
         eprint_line(
             "rondo: the users were not restored; they are restored when a repeated restore ends with no key refused",
@@ -143,19 +164,19 @@ fn restore_cluster(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
     Ok(exit)
 }
 
-fn restore_keys(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
-    let settings = Settings::of(chains);
-    let Some(name) = &arguments.keyspace else {
+fn restore_keys(source: &RestoreSource, selection: &Selection<'_>, arguments: &RestoreArguments) -> Outcome {
+    let settings = Settings::of(&source.chains);
+    let Selection::One { name, new_name, .. } = *selection else {
         settings.mention_users();
-        return put::restore(arguments.target.connect()?, chains, &Selection::All, arguments);
+        return put::restore(arguments.target.connect()?, source, selection, arguments);
     };
-    let new_name = arguments.new_name.as_ref().unwrap_or(name);
-    let keyspace = Keyspace { name: new_name.clone(), ..settings.keyspace(name)?.clone() };
+    let saved = settings.keyspace(name).map_err(|failure| source.suggest_backup_with(name, failure))?;
+    let keyspace = Keyspace { name: new_name.to_owned(), ..saved.clone() };
     let client = arguments.target.connect()?;
-    if client.routing().keyspaces().iter().all(|known| known.name != *new_name) {
+    if client.routing().keyspaces().iter().all(|known| known.name != new_name) {
         restore_keyspace(&arguments.find_admin()?, keyspace, settings.is_compressed(name), false)?;
     }
-    put::restore(client, chains, &Selection::One { name, new_name }, arguments)
+    put::restore(client, source, selection, arguments)
 }
 
 impl RestoreArguments {
@@ -174,38 +195,6 @@ fn allow_many_files() {
     let limit = getrlimit(Resource::Nofile);
     // Ignore a failure: the current limit may suffice.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-}
-
-/// Resolves `id` to backup chains (a backup and its parents): one for a node backup, or one per member for a cluster
-/// backup. Skips a member's backup if it is unusable, because other replicas may have its keys.
-fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
-    let repository = Repository::open(location_of(place)?.open()?, keyring)?;
-    let chosen = find_backup(&repository, id)?;
-    if let Some(ChosenBackup { common, passed_over }) = chosen.as_ref().filter(|chosen| chosen.common.name != id) {
-        eprint_line(format!("rondo: {id} is {}", common.name));
-        if let Some(last) = passed_over.last() {
-            let count = passed_over.len();
-            eprint_line(format!("rondo: {count} later backups, up to {last}, are not used: they lack some members"));
-        }
-    }
-    let resolve = |id: &String| match Chain::resolve(&repository, id)? {
-        chain if chain.newest().is_unfinished() => {
-            Err(BackupError::unfit(format!("the backup {id} is unfinished; restore another backup")))
-        }
-        chain => Ok(chain),
-    };
-    let ids = chosen.map_or_else(|| vec![id.to_owned()], |chosen| chosen.common.ids);
-    let (mut chains, mut errors) = (Vec::new(), Vec::new());
-    ids.iter().for_each(|id| resolve(id).map_or_else(|error| errors.push(error), |chain| chains.push(chain)));
-    if chains.is_empty() {
-        return Err(errors.swap_remove(0).into());
-    }
-    errors.iter().for_each(|error| {
-        eprint_line(format!(
-            "rondo: skipped one node's backup, which is unusable; other replicas may have its keys: {error}"
-        ))
-    });
-    Ok(chains)
 }
 
 /// Selects the backup chain to build a data directory from: the only one, or else the one made by node `name`.

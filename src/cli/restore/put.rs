@@ -22,8 +22,10 @@ use rondo_storage::backup::Chain;
 
 use super::fit::{Keyspaces, check, left};
 use super::groups::Groups;
-use super::merged::{Merged, Restored, Selection, now};
+use super::merged::{Merged, Restored, now};
+use super::selection::Selection;
 use super::slice::Slice;
+use super::source::RestoreSource;
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, fence_counter};
@@ -33,11 +35,12 @@ use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE
 /// Restores the backups by writing their keys to a running cluster, and prints the result.
 pub(super) fn restore(
     client: Client,
-    chains: &[Chain],
+    source: &RestoreSource,
     selection: &Selection<'_>,
     arguments: &RestoreArguments,
 ) -> Outcome {
     let RestoreArguments { existing, fit, ref target, .. } = *arguments;
+    let (chains, existing) = (&source.chains[..], existing.unwrap_or(Existing::Skip));
     let routing = client.refresh().map_err(|error| Failure::of_read(&error))?;
     let named = |keyspace: &Keyspace| (keyspace.name.clone().into_bytes(), keyspace.clone());
     let keyspaces: Keyspaces = routing.keyspaces().iter().map(named).collect();
@@ -57,7 +60,7 @@ pub(super) fn restore(
         workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(panicked))
     })?;
     bar.finish_and_clear();
-    report(&worker.groups().tally, &coverage, target.json)
+    report(&worker.groups().tally, &coverage, &source.name, selection.keys(), arguments)
 }
 
 /// A restore worker, which writes groups of backed-up keys to the cluster. Several workers run concurrently.
@@ -200,7 +203,7 @@ impl Worker {
                 Action::Nothing if put_before => work.tally.restored += 1,
                 Action::Nothing => work.tally.already += 1,
                 Action::LeaveAlone => work.tally.left_alone += 1,
-                Action::Expired => work.tally.deleted += 1,
+                Action::Expired => work.tally.add(Tally { deleted: 1, expired: 1, ..Tally::default() }),
                 Action::Put(operations) => {
                     work.put_before.insert(restored.key.routed().clone());
                     puts.push_back((restored, operations.into_iter()));
@@ -279,7 +282,7 @@ mod tests {
         let in_seconds = |seconds: u64| Hlc::from_millis(now().millis() + seconds * 1000);
         let key = ObjectKey::new(b"default", b"k").expect("valid");
         let value = |(value, end): &Value| (Bytes::from_static(value.as_bytes()), end.map(in_seconds));
-        let restored = Restored { key, values: wanted.iter().map(value).collect() };
+        let restored = Restored { key, values: wanted.iter().map(value).collect(), has_expired_value: false };
         let found = Get {
             values: found.iter().map(|(value, _)| Bytes::from_static(value.as_bytes())).collect(),
             context: rondo_client::Context::from_bytes(&b"seen"[..]),
