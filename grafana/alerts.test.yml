@@ -68,6 +68,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="RondoBudgetBurnsSlowly", slo="latency"}', value: 1 }
 
+  - name: a program sends only batches, and half of them are slow
+    interval: 15s
+    input_series:
+      - { series: 'rondo_request_latency_seconds_count{job="rondo", operation="batch"}', values: "0+2000x100" }
+      - { series: 'rondo_request_latency_seconds_bucket{job="rondo", operation="batch", le="0.01"}', values: "0+1000x100" }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RondoBudgetBurnsFast", slo="latency"}', value: 1 }
+
   - name: two of four nodes are down, and one does not become ready
     interval: 15s
     input_series:

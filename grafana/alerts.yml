@@ -6,7 +6,8 @@
 
 groups:
   # Error budget: one request in 10,000 may fail, and one in 100 may take longer than 10 ms. `burn` is the burn rate: at
-  # 1 the budget lasts exactly 30 days, at 14.4 two days.
+  # 1 the budget lasts exactly 30 days, at 14.4 two days. For errors each key of a batch is a request; for latency the batch
+  # is one, because its client waits for the whole reply.
   - name: rondo budget
     rules:
       - record: rondo:requests:rate3m
@@ -14,15 +15,15 @@ groups:
         expr: sum by (job, namespace) (rate(rondo_requests_total[3m]))
       - record: rondo:requests:rate3m
         labels: { slo: latency }
-        expr: sum by (job, namespace) (rate(rondo_request_latency_seconds_count{operation!="batch"}[3m]))
+        expr: sum by (job, namespace) (rate(rondo_request_latency_seconds_count[3m]))
       - record: rondo:budget_spent:rate3m
         labels: { slo: errors }
         expr: sum by (job, namespace) (rate(rondo_requests_total{outcome=~"refused|unknown"}[3m])) / 0.0001
       - record: rondo:budget_spent:rate3m
         labels: { slo: latency }
         expr: >-
-          (sum by (job, namespace) (rate(rondo_request_latency_seconds_count{operation!="batch"}[3m]))
-          - sum by (job, namespace) (rate(rondo_request_latency_seconds_bucket{operation!="batch", le="0.01"}[3m]))) / 0.01
+          (sum by (job, namespace) (rate(rondo_request_latency_seconds_count[3m]))
+          - sum by (job, namespace) (rate(rondo_request_latency_seconds_bucket{le="0.01"}[3m]))) / 0.01
       - record: rondo:budget_burn:5m
         expr: sum_over_time(rondo:budget_spent:rate3m[5m]) / sum_over_time(rondo:requests:rate3m[5m])
       - record: rondo:budget_burn:30m
@@ -33,6 +34,26 @@ groups:
         expr: sum_over_time(rondo:budget_spent:rate3m[6h]) / sum_over_time(rondo:requests:rate3m[6h])
       - record: rondo:budget_burn:3d
         expr: sum_over_time(rondo:budget_spent:rate3m[3d]) / sum_over_time(rondo:requests:rate3m[3d])
+
+  # These rules read many samples and change slowly. Prometheus must keep 30 days; by default it keeps 15.
+  - name: rondo long term
+    interval: 1m
+    rules:
+      - record: rondo:budget_burn:30d
+        expr: sum_over_time(rondo:budget_spent:rate3m[30d]) / (sum_over_time(rondo:requests:rate3m[30d]) > 0)
+      # 1 if no request has missed the objective, and negative if the budget is overspent.
+      - record: rondo:budget_left:30d
+        expr: 1 - rondo:budget_burn:30d
+      - record: rondo:availability:30d
+        expr: 1 - 0.0001 * rondo:budget_burn:30d{slo="errors"}
+      - record: rondo:within_10ms:30d
+        expr: 1 - 0.01 * rondo:budget_burn:30d{slo="latency"}
+      # Seconds, at the trend of the last six hours; +Inf if the free space does not shrink. A full disk refuses writes,
+      # and so has no trend.
+      - record: rondo:disk_full_in:seconds
+        expr: >-
+          0 * (rondo_disk_free_bytes and ignoring (condition) rondo_disk_condition{condition="full"} == 1)
+          or rondo_disk_free_bytes / clamp_min(-deriv(rondo_disk_free_bytes[6h]), 0)
 
   - name: rondo
     rules:

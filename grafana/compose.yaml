@@ -82,7 +82,7 @@ services:
   prometheus:
     image: prom/prometheus:v3.5.0
     depends_on: { users: { condition: service_completed_successfully } }
-    command: [--config.file=/etc/rondo/prometheus.yml]
+    command: [--config.file=/etc/rondo/prometheus.yml, --storage.tsdb.retention.time=32d]
     volumes: [".:/etc/rondo:ro", "logins:/run/rondo:ro"]
     ports: ["127.0.0.1:9090:9090"]
 

@@ -111,7 +111,8 @@ fn alerts_are_answered(prometheus: &Prometheus) {
 #[test]
 #[ignore = "second tier: needs Prometheus"]
 fn alerts_fire_when_they_should_and_only_then() {
-    let checks = ["check config prometheus.yml", "check rules alerts.yml", "test rules alerts.test.yml"];
+    let checks =
+        ["check config prometheus.yml", "check rules alerts.yml", "test rules alerts.test.yml long_term.test.yml"];
     for check in checks {
         let Ok(output) = Command::new("promtool").args(check.split(' ')).current_dir(GRAFANA).output() else {
             return skip("the alerts' own tests: promtool is not installed (apt-get install prometheus)");

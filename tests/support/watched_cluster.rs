@@ -44,5 +44,6 @@ fn configure(nodes: &[String], directory: &Path) {
         text = text.replace(theirs, &ours);
     }
     std::fs::write(directory.join("prometheus.yml"), text).expect("written");
-    std::fs::copy(shipped.join("alerts.yml"), directory.join("alerts.yml")).expect("copied");
+    let rules = std::fs::read_to_string(shipped.join("alerts.yml")).expect("it is there");
+    std::fs::write(directory.join("alerts.yml"), rules.replace("interval: 1m", "interval: 500ms")).expect("written");
 }

@@ -27,6 +27,8 @@ struct Page {
     /// Labels of `rondo_requests_total` by which the page can be filtered, in addition to the nodes.
     #[serde(default)]
     choices: Vec<String>,
+    /// The time range at which the page opens, if it is not the last 30 minutes.
+    days: Option<u32>,
     panel: Vec<Panel>,
 }
 
@@ -65,6 +67,8 @@ struct Panel {
     unit: Unit,
     /// The warning threshold, drawn as a red line.
     limit: Option<f64>,
+    /// The lowest good value. A panel with it shows the latest values as numbers, in red or green.
+    goal: Option<f64>,
     /// The text shown when there is no data. A panel without it must never be empty.
     nothing: Option<String>,
     /// The queries by legend. A legend may contain labels, as in `{{instance}}`.
@@ -81,6 +85,10 @@ enum Unit {
     Alarm,
     Count,
     Share,
+    /// A share close to 1, with enough digits to tell its nines apart.
+    FineShare,
+    /// A share that may be negative.
+    SignedShare,
     Seconds,
     Bytes,
     BytesPerSecond,
@@ -93,7 +101,7 @@ impl Unit {
         match self {
             Unit::YesNo | Unit::Alarm => "none",
             Unit::Count => "short",
-            Unit::Share => "percentunit",
+            Unit::Share | Unit::FineShare | Unit::SignedShare => "percentunit",
             Unit::Seconds => "s",
             Unit::Bytes => "bytes",
             Unit::BytesPerSecond => "binBps",
@@ -154,8 +162,8 @@ fn dashboard(name: &str, page: &Page) -> Result<Value, String> {
         "schemaVersion": SCHEMA_VERSION,
         "editable": true,
         "graphTooltip": 1,
-        "refresh": "10s",
-        "time": { "from": "now-30m", "to": "now" },
+        "refresh": if page.days.is_some() { "5m" } else { "10s" },
+        "time": { "from": page.days.map_or_else(|| "now-30m".to_owned(), |days| format!("now-{days}d")), "to": "now" },
         "links": [{
             "type": "dashboards", "title": "rondo", "tags": ["rondo"], "includeVars": true, "keepTime": true,
             "asDropdown": false, "targetBlank": false, "icon": "", "tooltip": "",
@@ -195,15 +203,21 @@ fn drawn(place: usize, panel: &Panel) -> Result<Value, String> {
     let (kind, mut looks, mut options) = match panel.unit {
         Unit::YesNo => band(1),
         Unit::Alarm => band(0),
-        _ => curves(panel.limit),
+        _ => panel.goal.map_or_else(|| curves(panel.limit), figures),
     };
+    match panel.unit {
+        Unit::FineShare => looks["decimals"] = json!(4),
+        Unit::SignedShare => looks["min"] = Value::Null,
+        _ => {}
+    }
     looks["unit"] = json!(panel.unit.of_grafana());
     if let Some(nothing) = &panel.nothing {
         looks["noValue"] = json!(nothing);
     }
     options["tooltip"] = json!({ "mode": "multi", "sort": "desc" });
     let targets = panel.lines.iter().zip('A'..).map(|((legend, query), letter)| {
-        json!({ "refId": letter.to_string(), "expr": query, "legendFormat": legend, "range": true })
+        let span = if panel.goal.is_some() { "instant" } else { "range" };
+        json!({ "refId": letter.to_string(), "expr": query, "legendFormat": legend, span: true })
     });
     let (row, column) = (place / PANELS_PER_ROW, place % PANELS_PER_ROW);
     Ok(json!({
@@ -242,6 +256,14 @@ fn curves(limit: Option<f64>) -> (&'static str, Value, Value) {
         looks["custom"]["thresholdsStyle"] = json!({ "mode": "line" });
     }
     ("timeseries", looks, json!({ "legend": legend(true) }))
+}
+
+/// The panel type, field defaults and options for the latest value of each series: green from `goal` on, else red.
+fn figures(goal: f64) -> (&'static str, Value, Value) {
+    let steps = [json!({ "color": "red", "value": null }), json!({ "color": "green", "value": goal })];
+    let looks = json!({ "color": { "mode": "thresholds" }, "thresholds": { "mode": "absolute", "steps": steps } });
+    let latest = json!({ "calcs": ["lastNotNull"], "values": false });
+    ("stat", looks, json!({ "reduceOptions": latest, "textMode": "value_and_name", "graphMode": "none" }))
 }
 
 fn legend(is_shown: bool) -> Value {
