@@ -19,17 +19,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use flume::RecvTimeoutError;
-use rondo_shards::{MemoryBound, Node, NodeConfig, ServerCertificate, StartError, StartStep};
+use rondo_shards::{MemoryBound, Node, NodeConfig, StartError, StartStep};
 use rondo_storage::may_pass;
 
 use crate::admin::{self, AdminSocket};
 use crate::api::{self, Patience, RestPort, RestTotals};
 use crate::cli::{Exit, Failure, Outcome};
 use crate::config::{ListenAt, ServeFlags, Settings};
-use crate::http_server::{HttpEntrance, OwnNames};
+use crate::http_server::{HttpEntrance, OwnNames, log_own_command};
+use crate::insight::{Insight, commands};
 use crate::jobs::{self, Jobs};
 use crate::key_watch::KeyWatch;
 use crate::limits::REST_PORT;
+use crate::live_settings::LiveSettings;
 use crate::logging;
 use crate::service_manager;
 use crate::signals::{self, Hangup};
@@ -49,17 +51,17 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     if let Some(parent) = flags.stop_with_parent {
         stop_with_parent(parent)?;
     }
-    let certificate = Arc::clone(&settings.node.certificate);
-    let advertised = settings.node.advertise.clone().unwrap_or_else(|| settings.node.listen.to_string());
-    warn_of(&certificate, &advertised);
-    let stop = signals::listen(Hangup::Reloads(Box::new(move || reload(&certificate, &advertised))))?;
-
+    let live = Arc::new(LiveSettings::new(flags.clone(), settings.clone(), log_levels.clone()));
     let lifecycle = Arc::new(Lifecycle::starting());
     let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
+    let rest_totals = Arc::new(RestTotals::default());
+    let insight = Arc::new(Insight::new(Arc::clone(&jobs), Arc::clone(&rest_totals), Some(Arc::clone(&live))));
+    let reloaded = (Arc::clone(&lifecycle), Arc::clone(&live), Arc::clone(&insight));
+    let stop = signals::listen(Hangup::Reloads(Box::new(move || reload(&reloaded.0, &reloaded.1, &reloaded.2))))?;
+
     let names = OwnNames(settings.keys.http_hosts.clone());
     let entrance = Arc::new(HttpEntrance::new(Arc::clone(&lifecycle), names, &settings.node));
     warn_if_exposed(&settings, &entrance);
-    let rest_totals = Arc::new(RestTotals::default());
     let admin = bind(&settings.admin, "--admin-listen")?;
     // Report the admin port's bound address. It differs from the configured address if port 0 was configured.
     let admin_listen = admin.first().and_then(|listener| listener.local_addr().ok());
@@ -72,7 +74,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         (admin, socket),
         at_admin,
         Arc::clone(&lifecycle),
-        Arc::clone(&jobs),
+        (Arc::clone(&jobs), Arc::clone(&insight)),
         log_levels,
         totals,
         Arc::clone(&keys),
@@ -104,21 +106,24 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         Err(error) => return Err(error.into()),
     };
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
-    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs))
+    // A SIGHUP may have changed settings during the start.
+    lifecycle.with_node(|node| live.tune(node));
+    Arc::clone(&insight).start(Arc::clone(&lifecycle), &settings.node).map_err(failed("cannot sample the load"))?;
+    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs), insight)
         .map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle))
         .map_err(failed("cannot compare this node's cluster key with those of the other nodes"))?;
     crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))
         .map_err(failed("cannot schedule backups"))?;
     supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot start the watchdog thread"))?;
-    if !settings.scrub.interval.is_zero() {
-        jobs::start_scrub_schedule(jobs, settings.node.data.clone(), settings.scrub)
-            .map_err(failed("cannot schedule scrubs"))?;
-    }
+    let scheduled = Arc::clone(&live);
+    jobs::start_scrub_schedule(jobs, settings.node.data.clone(), move || scheduled.get(|settings| settings.scrub))
+        .map_err(failed("cannot schedule scrubs"))?;
     announce(&settings, &lifecycle);
     service_manager::notify("READY=1\nSTATUS=serves");
 
     let signal = stop.recv().unwrap_or("the signal thread's end");
+    let settings = live.get(Settings::clone);
     announce_stop(&lifecycle, &settings, signal);
     tracing::info!(signal, limit = ?settings.drain_limit, "draining requests before shutdown; a second signal exits \
         immediately");
@@ -170,19 +175,17 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     Exit::Done
 }
 
-fn warn_of(certificate: &ServerCertificate, advertised: &str) {
-    certificate.warnings(advertised).iter().for_each(|warning| tracing::warn!("{warning}"));
-}
-
-fn reload(certificate: &ServerCertificate, advertised: &str) {
-    match certificate.reload() {
-        Ok(true) => tracing::info!("SIGHUP: reloaded tls-cert and tls-key"),
-        Ok(false) => tracing::info!("SIGHUP: nothing to reload; the node keeps running (SIGTERM stops it)"),
-        Err(error) => {
-            tracing::error!(%error, "cannot reload the TLS certificate on SIGHUP: the current certificate stays in use")
+/// Handles SIGHUP, and puts it on record if it changes a setting.
+fn reload(lifecycle: &Lifecycle, live: &LiveSettings, insight: &Insight) {
+    let reload = |node: Option<&Node>| {
+        let changed = live.reload(node).changed;
+        if !changed.is_empty() {
+            let (sender, command) = (("signal", "SIGHUP"), format!("reload {}", changed.join(", ")));
+            log_own_command(sender, &command);
+            commands::record(insight, node, (sender.0, sender.1.to_owned()), &command, true);
         }
-    }
-    warn_of(certificate, advertised);
+    };
+    lifecycle.look(|stage| reload(stage.node()));
 }
 
 fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpListener>, Failure> {

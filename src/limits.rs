@@ -367,8 +367,49 @@ pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
 /// normal, because a full anti-entropy repair takes about this long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
-/// How long a node measures the load of its cores before it advises whether another node is needed.
-pub(crate) const ADVICE_LOOK_TIME: Duration = Duration::from_secs(1);
+/// How long a report waits for the other members. Two rounds fit into the time that a command waits for a GET.
+pub(crate) const INSIGHT_WITHIN: Duration = Duration::from_secs(2);
+const _: () = assert!(2 * INSIGHT_WITHIN.as_millis() < HTTP_WITHIN.as_millis());
+/// Maximum entries of the lists in a report. Each answer of a member must fit into one call.
+pub(crate) const SLOW_LISTED_MAX: usize = 100;
+pub(crate) const CONNECTIONS_LISTED_MAX: usize = 100;
+pub(crate) const USERS_LISTED_MAX: usize = 500;
+pub(crate) const KEYS_LISTED_MAX: usize = 50;
+/// Maximum bytes of a list of keys in a member's answer. Two such lists fit into one call.
+pub(crate) const KEY_LIST_BYTES_MAX: usize = 100 << 10;
+/// Maximum characters of a client's name in a report.
+pub(crate) const CLIENT_NAME_CHARACTERS_MAX: usize = 64;
+/// The length of the period whose cause `rondo slow` names, in seconds. A trouble fills it soon after it begins.
+pub(crate) const DIAGNOSED_SECONDS: usize = 10;
+/// A request with this many bytes is huge: it costs a shard as much as hundreds of usual ones.
+pub(crate) const HUGE_REQUEST_BYTES: usize = 256 << 10;
+/// Messages that are this late have stalled. TCP waits at least twice as long before it repeats a lost last packet.
+pub(crate) const LINK_STALL: Duration = Duration::from_millis(100);
+/// From this rate on, in bytes a second, repair can be the cause of slow requests.
+pub(crate) const HEAVY_REPAIR_BYTES_A_SECOND: u64 = 4 << 20;
+/// The slowest requests of each second whose senders the HTTP port remembers, and the keys that it keeps of each.
+pub(crate) const HTTP_SLOW_KEPT: usize = 10;
+pub(crate) const HTTP_SLOW_KEYS_MAX: usize = 8;
+/// The time that the current load of a member covers.
+pub(crate) const LOAD_WINDOW: Duration = Duration::from_secs(5);
+/// Time between two samples of a member's trend, and their maximum number, which covers a day.
+pub(crate) const TREND_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const TREND_SAMPLES_MAX: usize = 24 * 60;
+/// The samples that a forecast of a full disk needs. Fewer show compaction rather than growth.
+pub(crate) const FORECAST_SAMPLES_MIN: usize = 30;
+/// A day of samples says nothing about a later time than this.
+pub(crate) const FORECAST_MAX: Duration = Duration::from_secs(365 * 86_400);
+/// The most keys, and bytes of keys, that the search for large keys reads in one turn of a store thread.
+pub(crate) const SEARCH_PAGE_KEYS: usize = 4096;
+pub(crate) const SEARCH_PAGE_BYTES: usize = 256 << 10;
+/// After each turn the search rests for this many times as long.
+pub(crate) const SEARCH_REST_FACTOR: u32 = 3;
+/// The search ends if no report is requested for this long.
+pub(crate) const SEARCH_FOLLOWED_WITHIN: Duration = Duration::from_secs(30);
+/// Time between two reports that `rondo bigkeys` requests.
+pub(crate) const SEARCH_LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum bytes of the record of commands, which is about a thousand of them. It must fit into one call.
+pub(crate) const COMMANDS_BYTES_MAX: usize = 200 << 10;
 
 /// Maximum number of keys that a restore reads and writes together as one group.
 pub(crate) const RESTORE_GROUP_KEYS: usize = 128;

@@ -101,10 +101,16 @@ impl Lifecycle {
 
     /// Calls `look` with the node, if it is serving.
     pub(crate) fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
-        self.look(|stage| match stage {
-            LifecycleStage::Serving(node) => Some(look(node)),
+        self.look(|stage| stage.node().map(look))
+    }
+}
+
+impl LifecycleStage {
+    pub(crate) fn node(&self) -> Option<&Node> {
+        match self {
+            LifecycleStage::Serving(node) => Some(node),
             LifecycleStage::Starting(_) | LifecycleStage::Stopped => None,
-        })
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use core::fmt::Display;
 use core::time::Duration;
 use std::sync::Arc;
 
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{Receipt, Refusal};
 
 /// The error of a failed operation.
@@ -13,7 +14,7 @@ use rondo_protocol::wire::reply::{Receipt, Refusal};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The cluster refused the request and changed nothing.
-    #[error("refused: {}", words_of(*refusal).1)]
+    #[error("refused: {}", message_of(*refusal, *retry_after))]
     Refused {
         /// Why the request was refused.
         refusal: Refusal,
@@ -230,6 +231,13 @@ impl Error {
         }
     }
 
+    /// Returns whether a quota has caused this refusal, and which. Such an error has the refusal [`Refusal::Busy`], or
+    /// [`Refusal::DiskFull`] for a full keyspace, and says when to try again.
+    pub fn quota(&self) -> Option<QuotaRefusal> {
+        let Error::Refused { refusal, retry_after } = self else { return None };
+        QuotaRefusal::of(*refusal, *retry_after)
+    }
+
     /// A short identifier of the kind of error, such as `no_answer`, for logs and metric labels.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -244,6 +252,10 @@ impl Error {
             Error::BadInput(_) => "bad_input",
         }
     }
+}
+
+fn message_of(refusal: Refusal, retry_after: Option<Duration>) -> &'static str {
+    QuotaRefusal::of(refusal, retry_after).map_or(words_of(refusal).1, QuotaRefusal::message)
 }
 
 /// Returns a refusal's identifier (for tables, logs and JSON) and its message for users.

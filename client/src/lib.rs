@@ -89,6 +89,7 @@ pub use login::Login;
 pub use options::Options;
 pub use outcome::{Change, Context, Get, Operation, Outcome, Written};
 pub use rondo_protocol::key_list::KeyCursor;
+pub use rondo_protocol::wire::quota::QuotaRefusal;
 pub use rondo_protocol::wire::reply::{Receipt, Refusal};
 pub use rondo_protocol::wire::request::{Action, Condition, Level, QuorumKind};
 pub use routing::Routing;

@@ -328,6 +328,10 @@ impl Pool {
         attempt: usize,
         deadline: Instant,
     ) -> Option<Duration> {
+        // The HTTP port of a node passes such a refusal on to its own client.
+        if self.has_neighbour() && error.quota().is_some() {
+            return None;
+        }
         // Source of jitter: each `RandomState` has different keys.
         let random = RandomState::new().hash_one(attempt);
         let after = self.policy.retry_after(error, is_repeatable, attempt, random)?;

@@ -103,19 +103,20 @@ fn is_the_nodes_own_trouble(error: &Error) -> bool {
 
 /// Returns true for a refusal that another node may not share. A node that is cut off from its peers lacks replicas.
 pub(crate) fn is_refused_by_one_node(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Refused {
-            refusal: Refusal::Stopping
-                | Refusal::DiskFull
-                | Refusal::DiskFailed
-                | Refusal::ClockSkew
-                | Refusal::Unreadable
-                | Refusal::EpochTooOld
-                | Refusal::NotEnoughReplicas,
-            ..
-        }
-    )
+    error.quota().is_none()
+        && matches!(
+            error,
+            Error::Refused {
+                refusal: Refusal::Stopping
+                    | Refusal::DiskFull
+                    | Refusal::DiskFailed
+                    | Refusal::ClockSkew
+                    | Refusal::Unreadable
+                    | Refusal::EpochTooOld
+                    | Refusal::NotEnoughReplicas,
+                ..
+            }
+        )
 }
 
 /// A token bucket that limits retries. Each request adds a fraction of a token, and each retry takes one. Tokens also

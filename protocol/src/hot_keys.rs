@@ -14,6 +14,8 @@
 //! reduction. Above that rate a request costs less. **Memory**: 17 KB, and at most 540 KB for the names of frequent
 //! keys.
 //!
+//! A sketch can count bytes instead of requests ([`HotKeys::of_bytes`]). Its "requests" are then single bytes.
+//!
 //! This module is pure: time is an argument, counted from the node's start, and random numbers derive from a seed.
 
 use core::hash::{BuildHasherDefault, Hasher};
@@ -45,6 +47,8 @@ pub const WINDOW: Duration = Duration::from_secs(60);
 const LOOKS: u32 = 128;
 /// The maximum average gap between two sampled requests. So at least one in this many requests is sampled on average.
 const GAP_MAX: u32 = 1024;
+/// The same for a sketch of bytes: as many requests of 4 KiB.
+const GAP_BYTES_MAX: u32 = GAP_MAX * 4096;
 /// The minimum traffic for reporting any hot key, measured as the exponentially decayed count of all requests.
 const REQUESTS_MIN: f64 = 0.5;
 
@@ -77,9 +81,10 @@ pub struct HotKeys {
     seconds: f64,
     faded_at: Instant,
     /// The number of requests left until the next one is sampled. It is reset to `gap` after each sample.
-    left: u32,
+    left: i32,
     gap: u32,
     gap_mean: u32,
+    gap_max: u32,
     /// The number of requests sampled in the current second.
     looks: u32,
     chance: u64,
@@ -112,16 +117,28 @@ impl HotKeys {
             left: 1,
             gap: 1,
             gap_mean: 1,
+            gap_max: GAP_MAX,
             looks: 0,
             chance: salt | 1,
         }
     }
 
+    /// Creates an empty sketch for [`HotKeys::count_bytes`].
+    pub fn of_bytes(salt: u64) -> HotKeys {
+        HotKeys { gap_max: GAP_BYTES_MAX, ..HotKeys::new(salt) }
+    }
+
     /// Counts a request for `key`.
     #[inline]
     pub fn count(&mut self, key: KeyRef<'_>, now: Instant) {
-        self.left -= 1;
-        if self.left == 0 {
+        self.count_bytes(key, 1, now);
+    }
+
+    /// Counts the bytes of a request for `key`, or of its reply. A frame has far fewer than 2^31.
+    #[inline]
+    pub fn count_bytes(&mut self, key: KeyRef<'_>, bytes: usize, now: Instant) {
+        self.left -= bytes as i32;
+        if self.left <= 0 {
             self.look(key, now);
         }
     }
@@ -153,13 +170,14 @@ impl HotKeys {
 
     /// Counts a sampled request for `key`. The sample is weighted by the number of requests since the previous sample,
     /// so that the counts of all keys add up to the total number of requests.
+    #[inline(never)]
     fn look(&mut self, key: KeyRef<'_>, now: Instant) {
         if self.faded_at.0 + FADE_AFTER <= now.0 {
             self.fade(now);
         }
         // The counts were last decayed at `faded_at`. This sample is newer, so give it a correspondingly higher weight.
         let since = now.0.saturating_sub(self.faded_at.0) as f64 / FADE_AFTER as f64;
-        let weight = f64::from(self.gap) * (1.0 + FADING * since);
+        let weight = (f64::from(self.gap) - f64::from(self.left)) * (1.0 + FADING * since);
         self.requests += weight;
         let tally = self.tallies.entry(key.token()).or_default();
         tally.requests += weight;
@@ -179,8 +197,12 @@ impl HotKeys {
         self.chance ^= self.chance >> 7;
         self.chance ^= self.chance << 17;
         self.gap = 1 + (((self.chance >> 32) * u64::from(2 * self.gap_mean - 1)) >> 32) as u32;
-        self.left = self.gap;
+        self.left = self.gap as i32;
         self.looks += 1;
+        // Bytes come by the thousand, so a second at a gap that is too small would sample each request.
+        if self.looks == 2 * LOOKS && GAP_MAX < self.gap_max {
+            (self.gap_mean, self.looks) = ((2 * self.gap_mean).min(self.gap_max), LOOKS);
+        }
     }
 
     /// Frees slots in the full table of request counts. Subtracts the [`KEYS_MAX`]-th largest count from every count,
@@ -221,7 +243,7 @@ impl HotKeys {
         self.requests *= kept;
         self.seconds = seconds;
         self.faded_at = now;
-        self.gap_mean = (self.looks * self.gap_mean / LOOKS).clamp(1, GAP_MAX);
+        self.gap_mean = (self.looks * self.gap_mean / LOOKS).clamp(1, self.gap_max);
         self.looks = 0;
     }
 

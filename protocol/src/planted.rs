@@ -221,6 +221,12 @@ pub enum Planted {
     EqualShares,
     /// Planted bug: one connection may have a thousand slow gets in progress, ahead of all other connections.
     NoFairShare,
+    /// Planted bug: each node gives a user the whole quota.
+    QuotaForEachNode,
+    /// Planted bug: a node counts only the demand of the nodes that it hears itself.
+    DemandNotRelayed,
+    /// Planted bug: the demand of a node that has stopped keeps its share of a quota.
+    DemandOutlivesNode,
     /// Planted bug: a client refuses a self-signed certificate that is marked as a CA, although it trusts it.
     SelfSignedRefused,
     /// Planted bug: a client accepts every self-signed certificate that is marked as a CA.

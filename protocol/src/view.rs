@@ -9,7 +9,7 @@ use crate::node::NodeId;
 pub use crate::object::ConflictPolicy;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{Copies, NextRing, ReplicaGroup, Ring, VNode};
-use crate::topology::{CompressedKeyspace, Sweeps};
+use crate::topology::{CompressedKeyspace, Quotas, Sweeps};
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind};
 use std::collections::BTreeSet;
@@ -79,6 +79,7 @@ pub struct ClusterView {
     pub sweeps: Sweeps,
     pub access: Arc<Access>,
     pub compressed: Vec<CompressedKeyspace>,
+    pub quotas: Arc<Quotas>,
 }
 
 /// The replicas and fallback nodes for one replica group (the keys of a virtual node that share a replication factor).
@@ -111,7 +112,7 @@ impl ClusterView {
     /// Creates the view of the node `me`, with no ring change in progress, no lost members, no dropped keyspaces and no
     /// users.
     pub fn new(epoch: u64, cluster_id: u64, me: NodeId, ring: Ring, keyspaces: Vec<Keyspace>) -> ClusterView {
-        let (written_off, dropped, sweeps, access, compressed) = Default::default();
+        let (written_off, dropped, sweeps, access, compressed, quotas) = Default::default();
         ClusterView {
             epoch,
             cluster_id,
@@ -124,6 +125,7 @@ impl ClusterView {
             sweeps,
             access,
             compressed,
+            quotas,
         }
     }
 

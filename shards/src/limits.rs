@@ -73,9 +73,10 @@ pub const INODES_FREE_MIN: u64 = 32;
 pub const SHARD_SILENT_AFTER: Duration = Duration::from_secs(1);
 /// The interval at which a shard publishes its status report for other threads to read.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval at which slow requests are logged. Together with [`rondo_driver::clients::limits::SLOW_REQUESTS_KEPT`] it
-/// limits the rate of these log lines.
-pub const SLOW_REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
+/// The period for which a shard keeps its slowest requests, and logs them.
+pub const SECOND: Duration = Duration::from_secs(1);
+/// The number of late peers that a shard keeps of each second.
+pub const LATE_PEERS_KEPT: usize = 4;
 /// Interval at which each shard reports its state to the node's first shard, which combines the reports.
 pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// File descriptors that a node needs in addition to client connections and peer links: for io_uring instances, logs,
@@ -163,3 +164,5 @@ pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
 /// How long a member with a new data directory waits at startup for another member to send it the current topology.
 /// Without this timeout, members that all moved to new disks at once would wait for each other forever.
 pub const OTHERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
+/// The number of first uses of Redis databases that wait for the record of commands.
+pub const FIRST_USES_MAX: usize = 256;

@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use rondo_protocol::topology::{Availability, Goal, Topology, TopologyChange, Undecided};
+use rondo_protocol::topology::{Availability, Goal, Member, Topology, TopologyChange, Undecided};
 use rondo_shards::{Node, NodeStatus, PeerStatus};
+use serde_json::json;
 
 use super::compression::CompressionChange;
 use super::replicas::Answering;
@@ -29,6 +30,8 @@ use crate::admin_api::keyspaces::{
     ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
 };
 use crate::config::keyspaces::policy_word;
+use crate::insight::{Insight, trend};
+use crate::jobs::calls::{CallKind, ask_from};
 use crate::keyspace_sizes::keyspace_sizes;
 use keyspaces::{keyspace_of, keyspace_settings};
 use moves::{balanced, fault_tolerance, judge, move_plan};
@@ -48,10 +51,10 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
 
 /// Handles `POST /admin/cluster`: plans or executes a cluster-wide command.
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ClusterOrder>) -> Response {
-    admin.ask_shards(move |node| obey(node, order)).await
+    admin.ask_insight(move |insight, node| obey(insight, node, order)).await
 }
 
-fn obey(node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
+fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
     let topology = node.topology().ok_or_else(silent)?;
     let users_of = |keyspace: &str| topology.access.users_of(keyspace).into_iter().map(str::to_owned).collect();
     Ok(match order {
@@ -83,7 +86,9 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Response, Refusal> {
             }
             RECOVER.respond(&plan)
         }
-        ClusterOrder::Advise => ADVISE.respond(&advice::advise(&topology, &node.status())?),
+        ClusterOrder::Advise => {
+            ADVISE.respond(&advice::advise(&topology, &node.status(), trend::of_all(insight, node))?)
+        }
         ClusterOrder::Abort => ABORT.respond(&commit_change(node, &topology, TopologyChange::Abort)?),
         ClusterOrder::Remove { name } if is_there(node, &name) => {
             return Err(conflict(format!(
@@ -188,6 +193,26 @@ fn has_other_disk(topology: &Topology, peer: &PeerStatus) -> bool {
 fn is_there(node: &Node, name: &str) -> bool {
     let status = node.status();
     status.name == name || status.peers.iter().any(|peer| peer.name == name && peer.is_up)
+}
+
+/// Before the first compressed keyspace or quota, all members must answer, because versions up to 0.2.0 cannot read a
+/// topology that has one. `purpose` completes the error message.
+pub(super) fn check_versions(node: &Node, topology: &Topology, purpose: &str) -> Result<(), Refusal> {
+    let view = node.view();
+    let is_asked = |member: &&Member| {
+        !topology.has_further_parts() && member.id() != view.me && !view.written_off.contains(&member.id())
+    };
+    let others = || topology.members.iter().filter(is_asked);
+    let answers = ask_from(node, CallKind::CheckVersion, others().map(|member| (member.id(), json!({}))));
+    let failed =
+        others().zip(answers).filter_map(|(member, answer)| Some(format!("{}: {}", member.name, answer.err()?)));
+    match failed.collect::<Vec<_>>().as_slice() {
+        [] => Ok(()),
+        failed => Err(conflict(format!(
+            "nothing was changed: to {purpose}, all members must be running, with version 0.3.0 or later; {}",
+            failed.join("; ")
+        ))),
+    }
 }
 
 /// Gets the members to agree on `change`, and returns the new epoch. Waits, with a time limit, until all reachable

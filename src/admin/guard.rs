@@ -8,12 +8,18 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use rondo_protocol::access::{GuardedAction, LoginError};
+use rondo_protocol::wire::quota::QuotaRefusal;
+use serde::Serialize;
+use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::refusal;
 use super::rights::{Needed, needed, option_of};
+use super::{Admin, refusal};
+use crate::admin_api::insight::FIND_BIG_KEYS;
+use crate::admin_api::jobs::{BACKUP, CANCEL_JOB, REPAIR, SCRUB};
 use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, log_command, status_of};
+use crate::insight::commands;
 use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
 use crate::page::Query;
 
@@ -21,27 +27,38 @@ use crate::page::Query;
 #[derive(Clone)]
 pub(super) struct RouteGuard {
     pub(super) guard: Arc<Guard>,
+    pub(super) admin: Admin,
     /// The path pattern. `None` if no route matches.
     pub(super) route: Option<&'static str>,
 }
 
 pub(super) struct Guard {
     entrance: Arc<HttpEntrance>,
-    places: Semaphore,
+    places: Arc<Semaphore>,
 }
 
 /// A cell in which a request's handler stores the admin command that it has parsed, as JSON for the audit log. The cell
 /// is passed in the request's extensions.
 #[derive(Clone, Default, Debug)]
-pub(super) struct UnderstoodOrder(pub(super) Arc<OnceLock<String>>);
+pub(super) struct UnderstoodOrder(Arc<OnceLock<String>>);
+
+impl UnderstoodOrder {
+    /// A request has only one command, so the cell is empty.
+    pub(super) fn set(&self, order: &impl Serialize) {
+        drop(serde_json::to_string(order).map(|text| self.0.set(text)));
+    }
+}
 
 impl Guard {
     pub(super) fn new(entrance: Arc<HttpEntrance>) -> Guard {
-        Guard { entrance, places: Semaphore::new(ADMIN_REQUESTS_MAX) }
+        Guard { entrance, places: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)) }
     }
 
     /// Fails if the caller lacks the right for `action`. The error names that right.
     fn check(&self, caller: &Caller, action: GuardedAction<'_>) -> Result<(), String> {
+        if self.entrance.is_suspended(caller) {
+            return Err(QuotaRefusal::Suspended.message().to_owned());
+        }
         if self.entrance.allows(caller, action) {
             return Ok(());
         }
@@ -52,7 +69,7 @@ impl Guard {
 
 /// Middleware that passes a request to its handler, or refuses it.
 pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: Next) -> Response {
-    let RouteGuard { guard, route } = at;
+    let RouteGuard { guard, admin, route } = at;
     let (mut head, body) = request.into_parts();
     let needed = needed(&head.method, route);
     // Health probes skip the access check and the concurrency limit, because they are public and must be answered under
@@ -96,7 +113,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
         );
         return refusal(StatusCode::BAD_REQUEST, text).into_response();
     };
-    let Ok(_place) = guard.places.try_acquire() else {
+    let Ok(place) = Arc::clone(&guard.places).try_acquire_owned() else {
         let text = format!("too many admin requests: {ADMIN_REQUESTS_MAX} are already in progress\n");
         return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], text).into_response();
     };
@@ -105,9 +122,33 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     };
     let (order, method) = (UnderstoodOrder::default(), head.method.clone());
     head.extensions.insert(order.clone());
-    let answer = next.run(Request::from_parts(head, Body::from(body))).await;
-    log_command(&caller, (&method, route), order.0.get().map(String::as_str), answer.status());
-    answer
+    // The command has a task of its own, so that it gets on record even if its sender disconnects.
+    let command = tokio::spawn(async move {
+        let answer = next.run(Request::from_parts(head, Body::from(body))).await;
+        let (order, status) = (order.0.get().map(String::as_str), answer.status());
+        log_command(&caller, (&method, route), order, status);
+        if let Some(command) = change_of(route, order, status) {
+            let record = move || {
+                let sender = (&*caller.name, caller.arrival.to_string());
+                admin.lifecycle.look(|stage| {
+                    commands::record(&admin.insight, stage.node(), sender, &command, status.is_success())
+                });
+            };
+            drop(tokio::task::spawn_blocking(record).await);
+        }
+        drop(place);
+        answer
+    });
+    command.await.unwrap_or_else(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response())
+}
+
+/// Describes a command for the record, if it has changed members, keyspaces, users or settings, or may have.
+fn change_of(route: &str, order: Option<&str>, status: StatusCode) -> Option<String> {
+    let order: Value = order.and_then(|order| serde_json::from_str(order).ok()).unwrap_or_default();
+    let is_job = [BACKUP.path, SCRUB.path, REPAIR.path, CANCEL_JOB.path, FIND_BIG_KEYS.path].contains(&route);
+    let is_question = order["do"] == "advise" || order["commit"] == false;
+    let may_have_happened = status.is_success() || status == StatusCode::GATEWAY_TIMEOUT;
+    (may_have_happened && !is_job && !is_question).then(|| commands::describe(route, &order))
 }
 
 fn not_let_in(error: LoginError) -> Response {
@@ -144,8 +185,10 @@ mod tests {
     #[test]
     async fn when_all_places_are_taken_others_are_told_to_come_back_and_probes_are_answered() {
         let (entrance, _data) = entrance(None);
-        let guard = Arc::new(Guard::new(entrance));
-        let guarded = |route| from_fn_with_state(RouteGuard { guard: Arc::clone(&guard), route: Some(route) }, pass);
+        let (admin, guard) = (Admin::for_tests(&entrance), Arc::new(Guard::new(entrance)));
+        let guarded = |route| {
+            from_fn_with_state(RouteGuard { guard: Arc::clone(&guard), admin: admin.clone(), route: Some(route) }, pass)
+        };
         let routes = Router::new()
             .route("/health/live", get(async || "live").layer(guarded("/health/live")))
             .route("/work", get(async || "done").layer(guarded("/work")));

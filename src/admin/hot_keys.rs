@@ -9,6 +9,7 @@ use rondo_shards::Node;
 
 use super::{Admin, Refusal, silent};
 use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
+use crate::insight::rounded;
 
 /// Handles `GET /hotkeys`: lists the keys that receive the most requests on this node.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
@@ -37,9 +38,4 @@ fn hot_keys(node: &Node) -> Result<HotKeysReport, Refusal> {
         requests_per_second: rounded(all),
         keys: keys.into_iter().map(rate).collect(),
     })
-}
-
-/// Rounds to three decimals, because the estimates for hot keys are no more precise than that.
-fn rounded(number: f64) -> f64 {
-    (number * 1000.0).round() / 1000.0
 }

@@ -15,9 +15,11 @@ mod founding;
 mod guard;
 mod health;
 mod hot_keys;
+mod insight;
 mod jobs;
 mod log_levels;
 mod metrics;
+mod quotas;
 mod replicas;
 mod restore;
 mod rights;
@@ -30,8 +32,8 @@ use std::fmt::Display;
 use std::io;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use axum::extract::rejection::JsonRejection;
@@ -48,22 +50,25 @@ use serde::de::DeserializeOwned;
 use crate::admin_api::backups::{RESTORE, SCHEDULE};
 use crate::admin_api::cluster::{CLUSTER, INIT};
 use crate::admin_api::damage::{ACCEPT_LOSS, DAMAGE};
+use crate::admin_api::insight::{BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, LOAD, RELOAD, SLOW};
 use crate::admin_api::jobs::{BACKUP, CANCEL_JOB, JOBS, REPAIR, SCRUB};
 use crate::admin_api::keys::{HOT_KEYS, KEY, KEYS, VALUES};
 use crate::admin_api::log_levels::LOG_LEVELS;
 use crate::admin_api::overview::OVERVIEW;
+use crate::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
 use crate::admin_api::ring::RING;
 use crate::admin_api::status::STATUS;
 use crate::admin_api::users::{CA, USERS};
 use crate::api::{Clients, RestTotals};
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits};
+use crate::insight::Insight;
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
 use crate::limits::{
     ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL,
 };
 use crate::logging::LogLevels;
-use crate::page::{Memory, Query, look_up, page};
+use crate::page::{Query, look_up, page};
 use crate::supervisor::{Lifecycle, LifecycleStage};
 pub(crate) use authorities::pem_of;
 use guard::{Guard, RouteGuard, UnderstoodOrder};
@@ -82,7 +87,7 @@ struct Admin {
     entrance: Arc<HttpEntrance>,
     /// The number of connections closed to admit new ones.
     evicted: Arc<AtomicU64>,
-    memory: Arc<Mutex<Memory>>,
+    insight: Arc<Insight>,
     /// The database clients through which the web UI's key browser reads from this node.
     clients: Arc<Clients>,
     values_turn: Arc<tokio::sync::Mutex<()>>,
@@ -104,7 +109,7 @@ pub(crate) fn start(
     (listeners, socket): (Vec<TcpListener>, Option<UnixListener>),
     entrance: Arc<HttpEntrance>,
     lifecycle: Arc<Lifecycle>,
-    jobs: Arc<Jobs>,
+    (jobs, insight): (Arc<Jobs>, Arc<Insight>),
     log_levels: LogLevels,
     rest: Arc<RestTotals>,
     keys: Arc<KeyWatch>,
@@ -125,7 +130,7 @@ pub(crate) fn start(
         keys,
         entrance,
         evicted: Arc::clone(&evicted),
-        memory: Arc::default(),
+        insight,
         clients: Arc::default(),
         values_turn: Arc::default(),
         started: SystemTime::now(),
@@ -141,7 +146,8 @@ pub(crate) fn start(
 
 fn router(admin: Admin, guard: Guard) -> Router {
     let guard = Arc::new(guard);
-    let guarded = |route| from_fn_with_state(RouteGuard { guard: Arc::clone(&guard), route }, guard::pass);
+    let guarded =
+        |route| from_fn_with_state(RouteGuard { guard: Arc::clone(&guard), admin: admin.clone(), route }, guard::pass);
     // Guard the 404 fallback separately. `layer` applies only to routes added before it, so this call does not affect
     // the routes below.
     let nothing = Router::new().fallback(async || (StatusCode::NOT_FOUND, INDEX)).layer(guarded(None));
@@ -165,6 +171,17 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         (KEYS.path, get(browse::keys)),
         (VALUES.path, get(browse::values)),
         (HOT_KEYS.path, get(hot_keys::list)),
+        (SLOW.path, get(insight::slow)),
+        (CLIENTS.path, get(insight::clients)),
+        (CLOSE_CLIENT.path, post(insight::close)),
+        (CLUSTER_HOT_KEYS.path, get(insight::hot_keys)),
+        (BIG_KEYS.path, get(insight::big_keys::<false>).post(insight::big_keys::<true>)),
+        (LOAD.path, get(insight::load)),
+        (COMMANDS.path, get(insight::commands)),
+        (RELOAD.path, post(insight::reload)),
+        (QUOTAS.path, get(quotas::list)),
+        (LIMIT_USER.path, post(quotas::limit_user)),
+        (LIMIT_KEYSPACE.path, post(quotas::limit_keyspace)),
         (JOBS.path, get(jobs::list)),
         (CANCEL_JOB.path, post(jobs::cancel)),
         (BACKUP.path, post(jobs::backup)),
@@ -183,7 +200,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
 }
 
 const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/status\n/ring\n/hotkeys\n/overview\n/key\n/keys\n/values\n/admin/jobs\n\
-                     /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
+                     /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n/admin/quotas\n\
+                     /cluster/slow\n/cluster/clients\n/cluster/hotkeys\n/cluster/bigkeys\n/cluster/load\n/cluster/commands\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
     admin.ask_node(|node| STATUS.respond(&status::node_report(&admin, node)))
@@ -194,8 +212,7 @@ async fn ring(State(admin): State<Admin>) -> Response {
 }
 
 async fn overview(State(admin): State<Admin>) -> Response {
-    let memory = admin.memory.lock().unwrap_or_else(PoisonError::into_inner);
-    admin.ask_node(|node| OVERVIEW.respond(&memory.overview(&node.status())))
+    admin.ask_node(|node| OVERVIEW.respond(&admin.insight.memory().overview(&node.status())))
 }
 
 async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {
@@ -230,10 +247,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T
         let understood = request.extensions().get::<UnderstoodOrder>().cloned();
         let bad = |error: JsonRejection| refusal(StatusCode::BAD_REQUEST, error.body_text());
         let Json(order) = Json::<T>::from_request(request, state).await.map_err(bad)?;
-        if let (Some(UnderstoodOrder(understood)), Ok(text)) = (understood, serde_json::to_string(&order)) {
-            // Store the parsed command for the audit log. `set` cannot fail, because a request has only one command.
-            let _ = understood.set(text);
-        }
+        understood.inspect(|understood| understood.set(&order));
         Ok(Order(order))
     }
 }
@@ -243,15 +257,16 @@ impl Admin {
     #[cfg(test)]
     fn for_tests(entrance: &Arc<HttpEntrance>) -> Admin {
         let lifecycle = Arc::new(Lifecycle::starting());
+        let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
         Admin {
-            jobs: Arc::new(Jobs::new(Arc::clone(&lifecycle))),
+            insight: Arc::new(Insight::new(Arc::clone(&jobs), Arc::default(), None)),
+            jobs,
             lifecycle,
             log_levels: crate::logging::start("off", crate::logging::LogFormat::Text),
             rest: Arc::default(),
             keys: Arc::default(),
             entrance: Arc::clone(entrance),
             evicted: Arc::default(),
-            memory: Arc::default(),
             clients: Arc::default(),
             values_turn: Arc::default(),
             started: SystemTime::now(),
@@ -264,8 +279,7 @@ impl Admin {
         turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             turns.tick().await;
-            let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-            self.lifecycle.with_node(|node| memory.look(&node.status(), &self.jobs));
+            self.lifecycle.with_node(|node| self.insight.memory().look(&node.status(), &self.jobs));
             self.entrance.log_suppressed_refusals();
         }
     }
@@ -288,5 +302,14 @@ impl Admin {
         self.lifecycle.recovered().await;
         let answered = tokio::task::spawn_blocking(move || self.ask_node(answer)).await;
         answered.unwrap_or_else(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response())
+    }
+
+    /// Like [`Admin::ask_shards`], for handlers that ask the other members.
+    async fn ask_insight<T: IntoResponse>(
+        self,
+        answer: impl FnOnce(&Insight, &Node) -> T + Send + 'static,
+    ) -> Response {
+        let insight = Arc::clone(&self.insight);
+        self.ask_shards(move |node| answer(&insight, node)).await
     }
 }

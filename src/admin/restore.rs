@@ -15,6 +15,7 @@ use rondo_shards::{Node, is_authority};
 
 use super::cluster::decide;
 use super::compression::CompressionChange;
+use super::quotas::set_quota;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::config::keyspaces::is_keyspace_name;
@@ -44,6 +45,14 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> 
         let keys = node.member_keys(&topology).map_err(conflict)?;
         decide(node, TopologyChange::SetAccess { known, wanted, keys })?;
     }
+    // A quota that the cluster has already stays, like an existing user.
+    let quotas = node.topology().ok_or_else(silent)?.quotas;
+    let mut missing = settings.quotas;
+    missing
+        .users
+        .retain(|quota| quotas.user(&quota.name).is_none() && (order.replaces || answer.users.contains(&quota.name)));
+    missing.keyspaces.retain(|quota| order.replaces && quotas.keyspaces.iter().all(|known| known.name != quota.name));
+    missing.changes().try_for_each(|change| set_quota(node, change))?;
     Ok(answer)
 }
 

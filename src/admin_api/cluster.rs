@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::insight::Unanswered;
 use super::keyspaces::{KeyspaceOrder, KeyspaceSettings, KeyspaceSize};
 use super::status::Sweeps;
 use super::{HttpRequest, Route, nullable};
@@ -231,6 +232,22 @@ pub(crate) struct AdviceReport {
     pub(crate) core_share: f64,
     pub(crate) disk_share: f64,
     pub(crate) newcomer: NewNodeEstimate,
+    /// Since 0.3.0, like the next field.
+    #[serde(default)]
+    pub(crate) trends: Vec<MemberTrend>,
+    #[serde(default)]
+    pub(crate) unanswered: Vec<Unanswered>,
+}
+
+/// The use of a member over time.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct MemberTrend {
+    pub(crate) name: String,
+    pub(crate) observed_seconds: u64,
+    pub(crate) core_share: f64,
+    pub(crate) disk_share: f64,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) disk_full_in_seconds: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]

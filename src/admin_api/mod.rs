@@ -20,11 +20,13 @@
 pub(crate) mod backups;
 pub(crate) mod cluster;
 pub(crate) mod damage;
+pub(crate) mod insight;
 pub(crate) mod jobs;
 pub(crate) mod keys;
 pub(crate) mod keyspaces;
 pub(crate) mod log_levels;
 pub(crate) mod overview;
+pub(crate) mod quotas;
 pub(crate) mod ring;
 mod route;
 pub(crate) mod status;

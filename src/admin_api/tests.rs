@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::{HttpRequest, Route, backups, cluster, damage, decode, jobs, json_of, keys, keyspaces, log_levels};
-use super::{overview, ring, status, users};
+use super::{insight, overview, quotas, ring, status, users};
 use spec::{RELEASES, SPEC, fields_of, golden, resolved, schemas_of};
 
 /// Parses JSON into a type, and serializes it again.
@@ -45,6 +45,18 @@ fn checks() -> Vec<Check> {
         check("GET /keys", keys::KEYS, nothing),
         check("GET /values", keys::VALUES, key),
         check("GET /hotkeys", keys::HOT_KEYS, nothing),
+        check("GET /cluster/slow", insight::SLOW, |_| Some(insight::SlowQuery { seconds: 1, objective_micros: 20 })),
+        check("GET /cluster/clients", insight::CLIENTS, |_| Some(Some("shop".to_owned()))),
+        check("POST /cluster/clients/close", insight::CLOSE_CLIENT, whole),
+        check("GET /cluster/hotkeys", insight::CLUSTER_HOT_KEYS, nothing),
+        check("GET /cluster/bigkeys", insight::BIG_KEYS, nothing),
+        check("POST /cluster/bigkeys", insight::FIND_BIG_KEYS, nothing),
+        check("GET /cluster/load", insight::LOAD, nothing),
+        check("GET /cluster/commands", insight::COMMANDS, nothing),
+        check("POST /cluster/reload", insight::RELOAD, nothing),
+        check("GET /admin/quotas", quotas::QUOTAS, nothing),
+        check("POST /admin/quotas/user", quotas::LIMIT_USER, whole),
+        check("POST /admin/quotas/keyspace", quotas::LIMIT_KEYSPACE, whole),
         check("GET /admin/jobs", jobs::JOBS, nothing),
         check("POST /admin/jobs/{id}/cancel", jobs::CANCEL_JOB, |_| Some(7)),
         check("POST /admin/backup", jobs::BACKUP, without_do),

@@ -7,11 +7,13 @@
 
 use std::time::Duration;
 
+use axum::http::request::Parts;
 use bytes::Bytes;
 use rondo_client::{Client, Context, Error, Keys, KeysWanted, Operation, Options, Outcome, Refusal};
 use tokio::time::Instant;
 
 use super::budget::{Budget, Reservation};
+use super::callers::RequestOrigin;
 use super::outgoing::exact;
 use crate::limits::{
     API_OPERATION_BYTES, API_PIECE_BYTES, API_RESERVE_BYTES, API_WRITE_BYTES, REST_BATCH_ANSWER_BYTES,
@@ -31,6 +33,7 @@ pub(super) struct Execution {
     pub(super) client: Client,
     pub(super) space: Reservation,
     pub(super) until: Instant,
+    pub(super) origin: Option<RequestOrigin>,
 }
 
 /// The response to a batch request while it is being built: the encoded results of the operations completed so far.
@@ -41,8 +44,9 @@ pub(super) struct BatchAnswer {
 }
 
 impl Execution {
-    pub(super) fn new(client: Client, budget: &Budget, timeout: Duration) -> Execution {
-        Execution { client, space: budget.reservation(), until: Instant::now() + timeout }
+    pub(super) fn new(client: Client, (budget, head): (&Budget, &Parts), timeout: Duration) -> Execution {
+        let origin = head.extensions.get().cloned();
+        Execution { client, space: budget.reservation(), until: Instant::now() + timeout, origin }
     }
 
     /// Runs one operation, and charges its result to the request's memory reservation.
@@ -129,6 +133,7 @@ impl Execution {
         let Some(options) = self.in_time(options) else {
             return (vec![Err(Error::NotSent); operations.len()], dropped);
         };
+        let _timer = self.origin.as_ref().map(|origin| origin.time(operations.iter().map(|one| &one.key()[..])));
         let admit = |index, outcome: &mut Outcome| {
             let (values, context) = parts_of(outcome);
             // Reserve twice the size of the causal context. That leaves space for its text encoding, which is a third

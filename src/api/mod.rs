@@ -11,6 +11,7 @@
 //! probes.
 
 mod budget;
+mod callers;
 mod clients;
 mod execution;
 mod follower_memory;
@@ -209,6 +210,7 @@ impl Rest {
     fn admit(&self, head: &mut Parts) -> Result<(), Problem> {
         self.entrance.names.admit(head).map_err(|(status, detail)| Problem::bad(status, "turned_away", detail))?;
         let caller = self.entrance.admit(head).map_err(Problem::not_let_in)?;
+        self.totals.callers.on_request(head, &caller);
         head.extensions.insert(caller);
         Ok(())
     }

@@ -9,11 +9,15 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rondo_client::{BadInput, Changed, Context, Error, Refusal};
 use rondo_protocol::access::{GuardedAction, LoginError};
+use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::{Value, json};
 
 use crate::cli::text::context_text;
 use crate::http_server::{LOGIN_SCHEME, status_of as status_of_login};
 use crate::limits::API_DETAIL_BYTES_MAX;
+
+const OVER_QUOTA: &str = "over_quota";
+const KEYSPACE_FULL: &str = "keyspace_full";
 
 /// An error response.
 #[derive(Debug)]
@@ -78,7 +82,13 @@ impl Problem {
             Error::Refused { retry_after, .. } => *retry_after,
             _ => None,
         };
-        Problem { retry_after, ..Problem::bad(status_of(error), error.kind(), error.to_string()) }
+        let (status, kind) = match error.quota() {
+            None => (status_of(error), error.kind()),
+            Some(QuotaRefusal::Rate { .. }) => (StatusCode::TOO_MANY_REQUESTS, OVER_QUOTA),
+            Some(QuotaRefusal::Suspended) => (StatusCode::FORBIDDEN, "suspended"),
+            Some(QuotaRefusal::KeyspaceFull) => (StatusCode::INSUFFICIENT_STORAGE, KEYSPACE_FULL),
+        };
+        Problem { retry_after, ..Problem::bad(status, kind, error.to_string()) }
     }
 
     pub(super) fn of_write(error: &Error) -> Problem {
@@ -109,6 +119,10 @@ impl Problem {
              with `rondo user set`"
         );
         Problem::bad(StatusCode::FORBIDDEN, "not_allowed", detail)
+    }
+
+    pub(super) fn is_of_quota(&self) -> bool {
+        [OVER_QUOTA, KEYSPACE_FULL].contains(&self.kind)
     }
 
     pub(super) fn is_unknown_keyspace(&self) -> bool {

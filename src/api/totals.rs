@@ -1,12 +1,16 @@
 //! Counts the responses and the evicted connections of the REST port, for `/metrics`.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::StatusCode;
 
+use super::callers::HttpCallers;
+
 /// Counters since the start of the process.
 #[derive(Debug, Default)]
 pub(crate) struct RestTotals {
+    pub(crate) callers: Arc<HttpCallers>,
     pub(super) evicted: AtomicU64,
     /// The number of responses in each HTTP status class, from 2xx to 5xx.
     answers: [AtomicU64; 4],

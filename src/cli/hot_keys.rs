@@ -1,30 +1,33 @@
-//! `rondo hotkeys`: the keys with most requests, over all given nodes.
+//! `rondo hotkeys`: the keys with most requests and with most bytes.
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use super::admin_client::call;
+use super::admin_client::{call, send};
 use super::admin_port::find_all;
-use super::text::{key_text, parse_address, parse_base64};
-use super::{Exit, Outcome, Table, eprint_line, show};
+use super::report::{bytes_cell, completeness, key_cell, name_cell};
+use super::table::{Table, cells, percent};
+use super::text::parse_address;
+use super::{Exit, Failure, Outcome, eprint_line, show};
+use crate::admin_api::insight::{CLUSTER_HOT_KEYS, ClusterHotKeys, KeyRate, ShownKey};
 use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 use crate::cli::http_client::AdminAddress;
 
 pub(super) const HELP: &str = "Examples:
-  rondo hotkeys                                                    # one node, on this machine
-  rondo hotkeys --admin n1:7602,n2:7602,n3:7602 --top 5            # the whole cluster
-  rondo hotkeys --admin 127.0.0.1:7602,127.0.0.1:7612,127.0.0.1:7622 --json    # that of `rondo dev`
+  rondo hotkeys
+  rondo hotkeys --top 5 --json
+  rondo hotkeys --admin n1:7602,n2:7602        # only the requests that these two nodes have received
 
-Each node counts only the requests it received: list the admin ports of all nodes to see the cluster. The numbers cover the last
-minute. A key is listed if it has about a hundredth of the requests of its core; under uniform load, none is. A key that is
-not plain text is shown as 0x and hexadecimal digits, as `rondo get --key-hex` takes it.
+The numbers cover the last minute. A key is listed if it has about a hundredth of the requests or bytes of its core; under uniform
+load, none is. A key that is not plain text is shown as 0x and hexadecimal digits, as `rondo get --key-hex` takes it.
 To relieve a hot key, cache its value briefly in clients (`max_staleness` of the Rust client), or spread it over several keys.";
 
 /// The arguments of `rondo hotkeys`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct HotKeysArguments {
-    /// The admin ports of the nodes [env: RONDO_ADMIN] [default: as reported by the nodes at --addr]
+    /// The admin port of any node, or those of the only nodes to count [env: RONDO_ADMIN] [default: as reported by the nodes at --addr]
     #[arg(long, visible_alias = "admin-port", value_name = "ADDR,…", value_delimiter = ',', value_parser = parse_address)]
     admin: Vec<AdminAddress>,
     /// The client addresses of the nodes, HOST:PORT [env: RONDO_ADDR] [default: 127.0.0.1:7600]
@@ -38,90 +41,103 @@ pub(crate) struct HotKeysArguments {
     json: bool,
 }
 
-/// The request statistics of one hot key, summed over all nodes.
-#[derive(Debug)]
-struct Told<'a> {
-    requests_per_second: f64,
-    /// The shards that reported the hot key, busiest first. Each entry holds the requests per second, and the shard's
-    /// name as `NODE/SHARD`.
-    owners: Vec<(f64, String)>,
-    key: &'a HotKeyRate,
-}
-
-/// Runs `rondo hotkeys`: asks every given node for its most requested keys, and sums their request rates. The exit code
-/// is `Refused` if a node does not answer.
+/// Runs `rondo hotkeys`. The exit code is `Refused` if a node does not answer.
 pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let nodes = find_all(&arguments.admin, &arguments.addr)?;
-    let asked = nodes.into_iter().map(|admin| call(&admin?, &HOT_KEYS, ()).map(|answer| answer.value));
-    let (answers, failures): (Vec<_>, Vec<_>) = asked.partition(Result::is_ok);
-    let answers: Vec<HotKeysReport> = answers.into_iter().flatten().collect();
-    let exit = if failures.is_empty() { Exit::Done } else { Exit::Refused };
-    failures.into_iter().filter_map(Result::err).for_each(|failure| eprint_line(format!("rondo: {}", failure.message)));
-    if answers.is_empty() {
-        return Ok(exit);
-    }
-    let (all, mut keys) = merge(&answers);
-    keys.truncate(arguments.top);
+    let asked = nodes.iter().flatten().next().filter(|_| arguments.admin.len() < 2);
+    // A node before 0.3.0 reports only on itself.
+    let of_cluster =
+        asked.and_then(|admin| send(admin, &CLUSTER_HOT_KEYS, ()).ok()).map(|reply| reply.answer()).transpose()?;
+    let (mut keys, exit) = match of_cluster {
+        Some(answer) => {
+            let exit = completeness(&answer.value.unanswered).max(failures_of(nodes).1);
+            (answer.value, exit)
+        }
+        None => {
+            let (answers, exit) = failures_of(nodes.into_iter().map(|admin| Ok(call(&admin?, &HOT_KEYS, ())?.value)));
+            let Some(keys) = merge(&answers) else { return Ok(exit) };
+            (keys, exit)
+        }
+    };
+    keys.by_requests.truncate(arguments.top);
+    keys.by_bytes.truncate(arguments.top);
     let object = json!({
-        "window_seconds": answers[0].window_seconds,
-        "nodes": answers.iter().map(|answer| &answer.node).collect::<Vec<_>>(),
-        "requests_per_second": all,
-        "keys": keys.iter().map(|told| key_json(told, all)).collect::<Vec<_>>(),
+        "window_seconds": keys.window_seconds,
+        "nodes": keys.nodes,
+        "requests_per_second": keys.requests_per_second,
+        "keys": keys.by_requests.iter().map(|key| key_json(key, "requests_per_second")).collect::<Vec<_>>(),
+        "by_bytes": keys.by_bytes.iter().map(|key| key_json(key, "bytes_per_second")).collect::<Vec<_>>(),
     });
-    show(arguments.json, &object, |out| {
-        let nodes = answers.len();
-        writeln!(
-            out,
-            "{all:.1} requests per second in the last minute, on {nodes} node{}",
-            if nodes == 1 { "" } else { "s" }
-        )?;
-        if keys.is_empty() {
-            return writeln!(out, "no key is hot");
-        }
-        let mut table = Table::new(["key", "keyspace", "requests a second", "share", "node/core"]);
-        for told in &keys {
-            let owners: Vec<&str> = told.owners.iter().map(|(_, owner)| owner.as_str()).collect();
-            let (rate, share) = (told.requests_per_second, told.requests_per_second / all * 100.0);
-            table.add_row([
-                key_text(&parse_base64(&told.key.key_base64).unwrap_or_default()),
-                key_text(told.key.keyspace.as_bytes()),
-                format!("{rate:.1}"),
-                format!("{share:.1} %"),
-                owners.join(", "),
-            ]);
-        }
-        writeln!(out, "{table}")
-    })?;
+    show(arguments.json, &object, |out| print(out, &keys))?;
     Ok(exit)
 }
 
-/// Merges the hot-key reports of several nodes. Returns the total request rate of those nodes, and each key with its
-/// summed rate, hottest first.
-fn merge(answers: &[HotKeysReport]) -> (f64, Vec<Told<'_>>) {
-    let mut all = BTreeMap::new();
-    for answer in answers {
-        for key in &answer.keys {
-            let unseen = Told { requests_per_second: 0.0, owners: Vec::new(), key };
-            let told = all.entry((&key.keyspace, &key.key_base64)).or_insert(unseen);
-            told.owners.push((key.requests_per_second, format!("{}/{}", answer.node, key.shard)));
-            told.requests_per_second += key.requests_per_second;
-        }
-    }
-    let mut keys: Vec<Told<'_>> = all.into_values().collect();
-    keys.iter_mut().for_each(|told| told.owners.sort_by(|(one, _), (other, _)| other.total_cmp(one)));
-    keys.sort_by(|one, other| other.requests_per_second.total_cmp(&one.requests_per_second));
-    (answers.iter().map(|answer| answer.requests_per_second).sum(), keys)
+/// Prints the failures among `results`, and returns the others with the exit code.
+fn failures_of<T>(results: impl IntoIterator<Item = Result<T, Failure>>) -> (Vec<T>, Exit) {
+    let (answers, failures): (Vec<_>, Vec<_>) = results.into_iter().partition(Result::is_ok);
+    let exit = if failures.is_empty() { Exit::Done } else { Exit::Refused };
+    failures.into_iter().filter_map(Result::err).for_each(|failure| eprint_line(format!("rondo: {}", failure.message)));
+    (answers.into_iter().flatten().collect(), exit)
 }
 
-fn key_json(told: &Told<'_>, all: f64) -> Value {
-    json!({
-        "keyspace": told.key.keyspace,
-        "key": told.key.key,
-        "key_base64": told.key.key_base64,
-        "requests_per_second": told.requests_per_second,
-        "share": told.requests_per_second / all,
-        "owners": told.owners.iter().map(|(_, owner)| owner).collect::<Vec<_>>(),
+fn print(out: &mut dyn Write, keys: &ClusterHotKeys) -> io::Result<()> {
+    let (all, nodes) = (keys.requests_per_second, keys.nodes.len());
+    writeln!(
+        out,
+        "{all:.1} requests per second in the last minute, on {nodes} node{}",
+        if nodes == 1 { "" } else { "s" }
+    )?;
+    let table = |heading, keys: &[KeyRate], rate: fn(f64) -> String| {
+        Table::of(["key", "keyspace", heading, "share", "node/core"], keys, |hot| {
+            cells![
+                key_cell(&hot.key),
+                name_cell(&hot.key.keyspace),
+                rate(hot.per_second),
+                percent(hot.share),
+                hot.owners.join(", ")
+            ]
+        })
+    };
+    match keys.by_requests.is_empty() {
+        true => writeln!(out, "no key is hot")?,
+        false => writeln!(out, "{}", table("requests a second", &keys.by_requests, |rate| format!("{rate:.1}")))?,
+    }
+    match keys.by_bytes.is_empty() {
+        true => Ok(()),
+        false => writeln!(out, "\n{}", table("bytes a second", &keys.by_bytes, bytes_cell)),
+    }
+}
+
+/// Adds up the reports of single nodes, which have no bytes. Returns `None` if there are none.
+fn merge(answers: &[HotKeysReport]) -> Option<ClusterHotKeys> {
+    let mut owners = BTreeMap::<ShownKey, Vec<(f64, String)>>::new();
+    for answer in answers {
+        for HotKeyRate { keyspace, key, key_base64, requests_per_second, shard, .. } in answer.keys.iter().cloned() {
+            let key = ShownKey { keyspace, text: key, base64: Some(key_base64), is_cut: false };
+            owners.entry(key).or_default().push((requests_per_second, format!("{}/{shard}", answer.node)));
+        }
+    }
+    let requests_per_second = answers.iter().map(|answer| answer.requests_per_second).sum();
+    Some(ClusterHotKeys {
+        window_seconds: answers.first()?.window_seconds,
+        nodes: answers.iter().map(|answer| answer.node.clone()).collect(),
+        requests_per_second,
+        bytes_per_second: 0.0,
+        by_requests: crate::insight::hot_keys::ranked(owners, requests_per_second),
+        by_bytes: Vec::new(),
+        unanswered: Vec::new(),
     })
+}
+
+fn key_json(hot: &KeyRate, rate: &str) -> Value {
+    let ShownKey { keyspace, text, base64, is_cut } = &hot.key;
+    let mut object =
+        json!({ "keyspace": keyspace, "key": text, "key_base64": base64, "share": hot.share, "owners": hot.owners });
+    object[rate] = hot.per_second.into();
+    if *is_cut {
+        object["is_cut"] = true.into();
+    }
+    object
 }
 
 #[cfg(test)]
@@ -144,9 +160,10 @@ mod tests {
             answer("n1", 100.0, vec![key("YQ==", 30.0, 0), key("Yg==", 20.0, 1)]),
             answer("n2", 60.0, vec![key("Yg==", 40.0, 3)]),
         ];
-        let (all, keys) = merge(&answers);
+        let ClusterHotKeys { requests_per_second: all, by_requests: keys, .. } =
+            merge(&answers).expect("there are answers");
         assert_eq!((all, keys.len()), (160.0, 2));
-        assert_eq!(keys[0].requests_per_second, 60.0);
-        assert_eq!(keys[0].owners, [(40.0, "n2/3".to_owned()), (20.0, "n1/1".to_owned())]);
+        assert_eq!(keys[0].per_second, 60.0);
+        assert_eq!(keys[0].owners, ["n2/3", "n1/1"]);
     }
 }

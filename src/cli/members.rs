@@ -141,7 +141,11 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
         ClusterCommand::SetRack(NodeOrder { order, target }) => target.order(&SET_RACK, order, print),
         ClusterCommand::Replace(NodeOrder { order, target }) => target.order(&REPLACE, order, print),
         ClusterCommand::Recover(NodeOrder { order, target }) => target.order(&RECOVER, order, recovery::print),
-        ClusterCommand::Advise(target) => target.order(&ADVISE, (), advice::print),
+        ClusterCommand::Advise(target) => {
+            let answer = target.call(&ADVISE, ())?;
+            answer.show(target.json, advice::print)?;
+            Ok(super::report::completeness(&answer.value.unanswered))
+        }
         ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
         ClusterCommand::Abort(target) => {
             target.order(&ABORT, (), |out, change| print_change(out, "the ring is unchanged", change))

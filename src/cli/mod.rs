@@ -3,9 +3,12 @@
 pub(crate) mod admin_client;
 mod admin_port;
 mod advice;
+mod audit;
 mod authorities;
 pub(crate) mod backup;
 pub(crate) mod batch;
+mod big_keys;
+mod clients;
 pub(crate) mod cluster;
 mod cluster_key;
 pub(crate) mod damage;
@@ -28,10 +31,14 @@ mod log_level;
 mod members;
 mod node_status;
 pub(crate) mod output;
+mod quotas;
 mod recovery;
 mod redis_server;
 pub(crate) mod refusal;
+mod reload;
+mod report;
 mod restore;
+mod slow;
 pub(crate) mod survey;
 mod table;
 pub(crate) mod target;
@@ -186,13 +193,22 @@ enum Command {
     /// Report the cluster's health and how to fix problems; show all nodes, or one in detail
     #[command(after_help = STATUS_HELP)]
     Status(cluster::StatusArguments),
-    /// Show a live view of a node's load, latencies and cluster members
+    /// Show a live view of the members' load, and of a node's latencies and cores
     #[command(after_help = top::HELP)]
     Top(top::TopArguments),
     /// Show how much of the ring each node owns
     #[command(after_help = RING_HELP)]
     Ring(Target),
-    /// Show the most frequently requested keys
+    /// List the slowest requests of all nodes, and name their likeliest cause
+    #[command(after_help = slow::HELP)]
+    Slow(slow::SlowArguments),
+    /// List the users and connections of all nodes by their load, or close a connection
+    #[command(after_help = clients::HELP)]
+    Clients(clients::ClientsArguments),
+    /// Find the largest keys, and those with most siblings
+    #[command(name = "bigkeys", after_help = big_keys::HELP)]
+    BigKeys(big_keys::BigKeysArguments),
+    /// Show the keys with most requests and with most bytes
     #[command(name = "hotkeys", after_help = hot_keys::HELP)]
     HotKeys(hot_keys::HotKeysArguments),
     /// Measure the round-trip time to nodes
@@ -210,6 +226,12 @@ enum Command {
     /// Create users, set their rights, and require clients to log in
     #[command(subcommand)]
     User(users::UserCommand),
+    /// Limit the load of a user, or the size of a keyspace
+    #[command(subcommand)]
+    Quota(quotas::QuotaCommand),
+    /// List the commands that have changed the cluster, with their senders
+    #[command(after_help = audit::HELP)]
+    Audit(audit::AuditArguments),
     /// Create, list, verify and restore backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -228,7 +250,7 @@ enum Command {
     /// List the data that a node has lost, or accept the loss
     #[command(subcommand)]
     Damage(damage::DamageCommand),
-    /// Check a configuration file
+    /// Check a configuration file, or make the nodes read theirs again
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Print docs/metrics.md, generated from the metrics catalogue
@@ -251,6 +273,9 @@ enum ConfigCommand {
         /// The configuration file to check
         file: PathBuf,
     },
+    /// Make all nodes read their configuration files again
+    #[command(after_help = reload::HELP)]
+    Reload(AdminTarget),
 }
 
 /// Parses the command line, runs the command, and returns its exit code.
@@ -292,6 +317,12 @@ fn perform(command: Command) -> Outcome {
         Command::Ring(target) => cluster::ring(&target),
         Command::Keys(arguments) => keys::keys(&arguments),
         Command::HotKeys(arguments) => hot_keys::hot_keys(&arguments),
+        Command::Slow(arguments) => slow::slow(&arguments),
+        Command::Clients(arguments) => clients::clients(arguments),
+        Command::BigKeys(arguments) => big_keys::big_keys(&arguments),
+        Command::Quota(command) => quotas::quota(command),
+        Command::Audit(arguments) => audit::audit(&arguments),
+        Command::Config(ConfigCommand::Reload(target)) => reload::reload(&target),
         Command::Ping(target) => cluster::ping(&target),
         Command::Health(arguments) => health::health(&arguments),
         Command::Backup(command) => backup::run(command),

@@ -1,5 +1,7 @@
 //! `rondo top`: shows the overview from the admin web page in a terminal.
 
+mod cluster;
+
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use super::{AdminArguments, Exit, Failure, Outcome};
 use crate::admin_api::overview::{CoreUse, LoadHistory, MemberLoad, OVERVIEW, Overview};
 use crate::limits::TOP_INTERVAL;
 use crate::signals::{self, Hangup};
+use cluster::ClusterLook;
 
 pub(crate) const HELP: &str = "Examples:
   rondo top
@@ -45,7 +48,7 @@ pub(crate) struct TopArguments {
 /// Displays the node's overview until a key press or a signal ends it.
 pub(crate) fn top(arguments: &TopArguments) -> Outcome {
     let admin = arguments.admin.find()?;
-    let look = move || call(&admin, &OVERVIEW, ()).map(|answer| answer.value);
+    let look = move || Ok::<_, Failure>((call(&admin, &OVERVIEW, ())?.value, ClusterLook::of(&admin)));
     if arguments.once || !io::stdout().is_terminal() || !io::stdin().is_terminal() {
         io::stdout().write_all(text_of(&look()?, usize::MAX).as_bytes())?;
         return Ok(Exit::Done);
@@ -89,7 +92,7 @@ impl Screen {
     }
 
     /// Redraws by overwriting the screen, which avoids flicker.
-    fn show(&self, overview: &Result<Overview, Failure>) -> io::Result<()> {
+    fn show(&self, overview: &Result<(Overview, ClusterLook), Failure>) -> io::Result<()> {
         let size = tcgetwinsize(io::stdout())?;
         // Some terminals report a size of 0.
         let room = |cells: u16| if cells == 0 { usize::MAX } else { cells.into() };
@@ -134,14 +137,15 @@ impl Drop for Screen {
 
 /// Renders the `rondo top` screen in at most `rows` lines. If not everything fits, it first omits reachable members and
 /// idle CPU cores.
-fn text_of(overview: &Overview, rows: usize) -> String {
+fn text_of((overview, cluster): &(Overview, ClusterLook), rows: usize) -> String {
     let Overview { name, summary, history, .. } = overview;
     let head = [summary.text.as_str(), summary.remedy.as_deref().unwrap_or_default()].map(wrap).concat();
+    let head = [head, cluster.notices()].concat();
     let healing = overview.healing.behind.as_deref().unwrap_or("is in sync");
     let tail = [
         vec![format!("{name} {}", columns_of(history))],
         lines_of(&request_table(history)),
-        wrap(&format!("{name} {healing}")),
+        [wrap(&format!("{name} {healing}")), cluster.leaders()].concat(),
     ];
     // Reserve two more lines for the headings of the member and core tables.
     let mut room = rows.saturating_sub(head.len() + tail.iter().map(Vec::len).sum::<usize>() + 2);
@@ -150,7 +154,11 @@ fn text_of(overview: &Overview, rows: usize) -> String {
         members.sort_by_key(|member| !member.is_out_of_reach);
         cores.sort_by(|one, other| other.busy_share.total_cmp(&one.busy_share));
     }
-    let members = some_lines_of(member_table, &members, room.saturating_sub(cores.len().min(room / 3)));
+    let members = some_lines_of(
+        |members| member_table(members, cluster),
+        &members,
+        room.saturating_sub(cores.len().min(room / 3)),
+    );
     room = room.saturating_sub(members.len() - 1);
     let cores = some_lines_of(core_table, &cores, room);
     let [chart, requests, healing] = tail;
@@ -162,7 +170,7 @@ fn text_of(overview: &Overview, rows: usize) -> String {
 
 /// Renders `rows` as a table with a heading and at most `room` further lines. If not all rows fit, the last line says
 /// how many were omitted.
-fn some_lines_of<T>(table_of: fn(&[T]) -> Table, rows: &[T], room: usize) -> Vec<String> {
+fn some_lines_of<T>(table_of: impl Fn(&[T]) -> Table, rows: &[T], room: usize) -> Vec<String> {
     let shown = if rows.len() <= room { rows.len() } else { room.saturating_sub(1) };
     let mut lines = lines_of(&table_of(&rows[..shown]));
     if shown < rows.len() {
@@ -176,7 +184,7 @@ fn lines_of(table: &Table) -> Vec<String> {
 }
 
 /// Wraps text between words, to lines of at most [`TEXT_COLUMNS`].
-fn wrap(text: &str) -> Vec<String> {
+pub(super) fn wrap(text: &str) -> Vec<String> {
     table::wrap_words(text.split_whitespace(), TEXT_COLUMNS)
 }
 
@@ -191,10 +199,15 @@ fn request_table(history: &LoadHistory) -> Table {
     })
 }
 
-fn member_table(members: &[MemberLoad]) -> Table {
-    Table::of(["name", "rack", "state", "req/s", "waiting", "clock ms"], members, |member| {
-        let [rate, waiting] = [member.requests_per_second, member.in_flight].map(or_unknown);
-        cells![member.name, member.rack, member.state, rate, waiting, or_unknown(member.clock_ahead_millis)]
+fn member_table(members: &[MemberLoad], cluster: &ClusterLook) -> Table {
+    let heading = ["name", "rack", "state", "req/s", "waiting", "skew", "p99", "cpu", "memory", "disk"];
+    Table::of(heading, members, |member| {
+        let cell = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+        let [rate, waiting] =
+            [member.requests_per_second, member.in_flight].map(|count| cell(count.map(|it| it.to_string())));
+        let skew = cell(member.clock_ahead_millis.map(|millis| format!("{millis}ms")));
+        let [p99, cpu, memory, disk] = cluster.cells_of(&member.name).map(cell);
+        cells![member.name, member.rack, member.state, rate, waiting, skew, p99, cpu, memory, disk]
     })
 }
 
@@ -238,6 +251,7 @@ mod tests {
         let mut overview: Overview = crate::admin_api::tests::released_answer("GET /overview");
         (overview.summary.text, overview.summary.remedy) = ("word ".repeat(30), Some("word ".repeat(20)));
         (overview.members, overview.cores) = ((0..40).map(member).collect(), (0..16).map(core).collect());
+        let overview = (overview, ClusterLook::default());
         let text = text_of(&overview, 23);
         assert_eq!(text.lines().count(), 23, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::admin_client::{Answered, call, send};
 use super::admin_port::find;
+use super::quotas::suspend;
 use super::table::{cells, or_unknown};
 use super::text::parse_address;
 use super::{AdminTarget, Exit, Failure, Outcome, Table, eprint_line};
@@ -30,6 +31,12 @@ pub(crate) enum UserCommand {
     /// Replace all rights of a user; the password is unchanged
     #[command(after_help = SET_HELP)]
     Set(UserArguments),
+    /// Refuse all requests of a user, who keeps password and rights
+    #[command(after_help = "Example:\n  rondo user suspend shop")]
+    Suspend(NamedUser),
+    /// Serve a suspended user again
+    #[command(after_help = "Example:\n  rondo user resume shop")]
+    Resume(NamedUser),
     /// Remove a user; `anonymous` stands for all clients without a login
     #[command(after_help = REMOVE_HELP)]
     Remove {
@@ -42,6 +49,15 @@ pub(crate) enum UserCommand {
         #[command(flatten)]
         target: AdminTarget,
     },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct NamedUser {
+    /// The name of the user; `anonymous` stands for all clients without a login
+    #[arg(value_parser = parse_user)]
+    name: String,
+    #[command(flatten)]
+    target: AdminTarget,
 }
 
 const CREATE_HELP: &str = "Examples:
@@ -124,6 +140,8 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
                 false => writeln!(out, "{} has no rights any more", arguments.name),
             })
         }
+        UserCommand::Suspend(NamedUser { name, target }) => suspend(&name, true, &target),
+        UserCommand::Resume(NamedUser { name, target }) => suspend(&name, false, &target),
         UserCommand::Remove { name, yes, target } => remove(&name, yes, &target),
     }
 }
@@ -228,7 +246,7 @@ fn rights_of(user: &ListedUser) -> String {
 }
 
 /// Validates a user name by the same rules as the nodes.
-fn parse_user(typed: &str) -> Result<String, String> {
+pub(super) fn parse_user(typed: &str) -> Result<String, String> {
     let allowed = format!("a name must have 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -");
     match typed.chars().find(|c| !c.is_ascii_alphanumeric() && !"._@-".contains(*c)) {
         Some(':') => Err(format!("a user name cannot contain a colon: {allowed}")),

@@ -14,8 +14,8 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Instant;
 
@@ -75,11 +75,36 @@ struct OpenConnection {
 /// A handle that closes a client's connection immediately, even during a transfer. It is stored in the extensions of
 /// each request.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct HangUp(Arc<Notify>);
+pub(crate) struct HangUp(Arc<SharedConnection>);
+
+/// A [`HangUp`] that ends with its connection. As long as it exists, no other connection gets the same ID.
+#[derive(Clone, Debug)]
+pub(crate) struct WeakHangUp(Weak<SharedConnection>);
+
+#[derive(Default, Debug)]
+struct SharedConnection {
+    closing: Notify,
+    traffic: Arc<Traffic>,
+}
+
+impl WeakHangUp {
+    pub(crate) fn upgrade(&self) -> Option<HangUp> {
+        self.0.upgrade().map(HangUp)
+    }
+}
 
 impl HangUp {
     pub(crate) fn now(&self) {
-        self.0.notify_one();
+        self.0.closing.notify_one();
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakHangUp {
+        WeakHangUp(Arc::downgrade(&self.0))
+    }
+
+    /// The bytes that the connection has carried in both directions.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.traffic.read() + self.0.traffic.written()
     }
 
     /// Returns an ID for this connection. No other open connection has the same ID.
@@ -277,14 +302,14 @@ async fn serve_one(
             answer.await
         }
     });
-    let traffic = Arc::<Traffic>::default();
+    let traffic = Arc::clone(&hang_up.0.traffic);
     let stream = Metered { stream, traffic: Arc::clone(&traffic) };
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
     let mut seen = 0;
     loop {
         tokio::select! {
             _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => return,
-            () = hang_up.0.notified() => return,
+            () = hang_up.0.closing.notified() => return,
             _ = &mut is_evicted => break,
             () = sleep(limits.head_within) => {
                 let begun = requests.begun.load(Ordering::Relaxed);
@@ -306,7 +331,7 @@ async fn serve_one(
     };
     tokio::select! {
         _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => {}
-        () = hang_up.0.notified() => {}
+        () = hang_up.0.closing.notified() => {}
         () = stalled_at_stop => {}
     }
 }

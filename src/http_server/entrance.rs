@@ -171,6 +171,11 @@ impl HttpEntrance {
         caller.principal.is_none_or(|principal| self.with_access(|access| access.allows(principal, action)))
     }
 
+    pub(crate) fn is_suspended(&self, caller: &Caller) -> bool {
+        let view = self.lifecycle.with_node(Node::view).filter(|_| caller.principal.is_some());
+        view.is_some_and(|view| view.quotas.user(&caller.name).is_some_and(|quota| quota.is_suspended))
+    }
+
     /// Passes the cluster's current users and their permissions to the callback `look`.
     pub(crate) fn with_access<T>(&self, look: impl FnOnce(&Access) -> T) -> T {
         match self.lifecycle.with_node(Node::view) {

@@ -19,6 +19,7 @@ use crate::limits::HTTP_TURN_BYTES;
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     read_in_turn: AtomicUsize,
+    read: AtomicU64,
     written: AtomicU64,
 }
 
@@ -33,6 +34,10 @@ impl Traffic {
     pub(super) fn poll_turn<F: Future>(&self, connection: Pin<&mut F>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.read_in_turn.store(0, Ordering::Relaxed);
         connection.poll(cx)
+    }
+
+    pub(super) fn read(&self) -> u64 {
+        self.read.load(Ordering::Relaxed)
     }
 
     pub(super) fn written(&self) -> u64 {
@@ -53,7 +58,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
         }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        self.traffic.read_in_turn.fetch_add(buffer.filled().len() - before, Ordering::Relaxed);
+        let bytes = buffer.filled().len() - before;
+        self.traffic.read_in_turn.fetch_add(bytes, Ordering::Relaxed);
+        self.traffic.read.fetch_add(bytes as u64, Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
 }

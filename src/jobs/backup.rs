@@ -248,10 +248,11 @@ fn look(
 /// Selects the cluster settings to save in the backup. A single-keyspace backup omits users and certificate
 /// authorities, because such a backup may be given to other people. It also omits the backup schedule.
 fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
-    let Topology { keyspaces, access, backups, compressed, .. } = topology;
+    let Topology { keyspaces, access, backups, compressed, mut quotas, .. } = topology;
+    quotas.users.retain(|_| order.keyspace.is_none());
     let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
     let compressed = compressed.into_iter().map(|keyspace| keyspace.name).collect();
-    ClusterSettings { keyspaces, access, schedule, compressed }
+    ClusterSettings { keyspaces, access, schedule, compressed, quotas }
 }
 
 fn empty_part(start: &JobStart, parents: Option<&Chain>) -> ShardPart {

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use rondo_protocol::node::NodeId;
@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Jobs, NotBegun, check_target, unix_millis};
+use crate::insight::Insight;
 use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
@@ -42,8 +43,10 @@ pub(crate) enum CallKind {
     /// Starts a job that removes expired backups. The request is a `PruneOrder`, and the response holds the job's ID in
     /// the field `job`.
     Prune = 7,
-    /// Proves that the called node's version can compress keyspaces. Request and response are empty JSON objects.
-    CheckCompression = 8,
+    /// Proves that the called node runs version 0.3.0 or later. Request and response are empty JSON objects.
+    CheckVersion = 8,
+    /// Asks for the called node's part of a report ([`crate::insight`]).
+    Insight = 9,
 }
 
 /// The error of a failed call.
@@ -60,7 +63,7 @@ pub(crate) enum CallError {
 type Answered = Result<Value, (StatusCode, String)>;
 
 impl CallKind {
-    const ALL: [CallKind; 8] = [
+    const ALL: [CallKind; 9] = [
         CallKind::Backup,
         CallKind::ShowJob,
         CallKind::CancelJob,
@@ -68,10 +71,11 @@ impl CallKind {
         CallKind::CheckTarget,
         CallKind::BackupRecord,
         CallKind::Prune,
-        CallKind::CheckCompression,
+        CallKind::CheckVersion,
+        CallKind::Insight,
     ];
 
-    fn answer(self, question: &Value, jobs: &Jobs) -> Answered {
+    fn answer(self, question: &Value, jobs: &Jobs, insight: &Insight) -> Answered {
         let id = question["job"].as_u64().unwrap_or_default();
         let no_job = || (StatusCode::NOT_FOUND, format!("there is no job {id}: was the node restarted?"));
         let refused = |why: NotBegun| (why.status(), why.to_string());
@@ -88,7 +92,13 @@ impl CallKind {
                 Ok(json!({ "record": jobs.backup_record.get(), "is_busy": jobs.is_backing_up(), "now": unix_millis() }))
             }
             CallKind::Prune => Ok(json!({ "job": jobs.prune(parse(question)?).map_err(refused)? })),
-            CallKind::CheckCompression => Ok(json!({})),
+            CallKind::CheckVersion => Ok(json!({})),
+            CallKind::Insight => {
+                let answer = jobs.lifecycle.with_node(|node| insight.answer_call(node, question));
+                answer
+                    .unwrap_or_else(|| Err("the node is stopping".to_owned()))
+                    .map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))
+            }
             CallKind::ShowJob => jobs.find(id).map(|job| json!(job.report())).ok_or_else(no_job),
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),
             CallKind::Keys => {
@@ -121,6 +131,22 @@ pub(crate) fn ask_from(
     answers(questions.into_iter().map(|question| Some(call(node, kind, question))).collect())
 }
 
+/// Sends `question` to all `members`, and runs `meanwhile` before it waits for their answers.
+pub(crate) fn ask_meanwhile<T>(
+    node: &Node,
+    (kind, within): (CallKind, Duration),
+    (members, question): (&[NodeId], &Value),
+    meanwhile: impl FnOnce() -> T,
+) -> (T, Vec<Result<Value, CallError>>) {
+    let until = Instant::now() + within;
+    let calls: Vec<_> =
+        members.iter().map(|to| node.call(*to, kind as u16, question.to_string().into(), within)).collect();
+    let answer = |call: PendingCall| {
+        read(call.recv_deadline(until).unwrap_or(Err(CallFailure::NoAnswer)).map_err(CallError::Unanswered)?)
+    };
+    (meanwhile(), calls.into_iter().map(answer).collect())
+}
+
 type PendingCall = flume::Receiver<Result<CallAnswer, CallFailure>>;
 
 fn call(node: &Node, kind: CallKind, (to, question): (NodeId, Value)) -> PendingCall {
@@ -147,21 +173,21 @@ fn read(CallAnswer { status, body }: CallAnswer) -> Result<Value, CallError> {
 }
 
 /// Spawns a thread that answers calls from other nodes until this node stops.
-pub(crate) fn serve(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()> {
+pub(crate) fn serve(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>, insight: Arc<Insight>) -> io::Result<()> {
     let Some(calls) = lifecycle.with_node(Node::calls) else { return Ok(()) };
     let serve = move || {
         for call in calls {
-            let answer = answer(&call, &jobs);
+            let answer = answer(&call, &jobs, &insight);
             lifecycle.with_node(|node| node.answer(&call, answer));
         }
     };
     std::thread::Builder::new().name("calls".to_owned()).spawn(serve).map(drop)
 }
 
-fn answer(call: &IncomingCall, jobs: &Jobs) -> CallAnswer {
+fn answer(call: &IncomingCall, jobs: &Jobs, insight: &Insight) -> CallAnswer {
     let kind = CallKind::ALL.into_iter().find(|kind| *kind as u16 == call.kind);
     let answered = match (kind, serde_json::from_slice(&call.body)) {
-        (Some(kind), Ok(question)) => kind.answer(&question, jobs),
+        (Some(kind), Ok(question)) => kind.answer(&question, jobs, insight),
         (None, _) => {
             let why = format!(
                 "that node runs a version of rondo that does not support this request (kind {}): upgrade it",

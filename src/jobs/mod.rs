@@ -121,6 +121,10 @@ impl Jobs {
         })
     }
 
+    pub(crate) fn lifecycle(&self) -> Arc<Lifecycle> {
+        Arc::clone(&self.lifecycle)
+    }
+
     pub(crate) fn backup_record(&self) -> &RecordFile {
         &self.backup_record
     }

@@ -25,12 +25,20 @@ pub(crate) struct ScrubSchedule {
 }
 
 /// Spawns a thread that starts a scrub whenever one is due. The thread runs until the process exits.
-pub(crate) fn start(jobs: Arc<Jobs>, data: PathBuf, schedule: ScrubSchedule) -> io::Result<()> {
+pub(crate) fn start(
+    jobs: Arc<Jobs>,
+    data: PathBuf,
+    schedule: impl Fn() -> ScrubSchedule + Send + 'static,
+) -> io::Result<()> {
     let mut since = read(&data).unwrap_or(unix_millis() / 1000);
     let follow = move || {
         let mut noted = 0;
         loop {
             std::thread::sleep(SCRUB_LOOK_INTERVAL);
+            let schedule = schedule();
+            if schedule.interval.is_zero() {
+                continue;
+            }
             let (last, now) = (jobs.totals().scrub_ended_at.load(Ordering::Relaxed), unix_millis() / 1000);
             since = read(&data).unwrap_or(since);
             let next = counts_from(since, (last != noted).then_some(last), now);

@@ -16,7 +16,7 @@ use clap::ValueEnum;
 use json::JsonLines;
 pub(crate) use process::{begin, dropped_lines, flush, say, say_on_stdout};
 use serde::{Deserialize, Serialize};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{FilterExt, LevelFilter, Targets, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
@@ -47,8 +47,9 @@ pub(crate) fn start(levels: &str, format: LogFormat) -> LogLevels {
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.event_format(JsonLines).boxed(),
     };
+    let commands = filter_fn(crate::http_server::is_command_line).with_max_level_hint(LevelFilter::INFO);
     // An error means that a subscriber is already installed, which is fine.
-    let _ = tracing_subscriber::registry().with(filter).with(lines).try_init();
+    let _ = tracing_subscriber::registry().with(lines.with_filter(filter.or(commands))).try_init();
     LogLevels(handle)
 }
 

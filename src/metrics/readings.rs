@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rondo_client::Error;
 use rondo_protocol::cluster::gossip::Standing;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_shards::{AnswerOutcome, Histogram, KeyspaceAnswers, PeerReport, RequestKind};
+use rondo_shards::{AnswerOutcome, Histogram, KeyspaceAnswers, PeerReport, RequestKind, Usage};
 use rondo_storage::catalogue::KeyspaceCount;
 
 use super::Scrape;
@@ -29,6 +29,12 @@ pub(super) fn refusals(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
         for (refusal, count) in Refusal::ALL.into_iter().zip(shard.report.answers.refusals) {
             samples.add(&[&shard.shard.0, &refusal_word(refusal)], count);
         }
+    }
+}
+
+pub(super) fn users(scrape: &Scrape<'_>, samples: &mut Samples<'_>, of: fn(&Usage) -> u64) {
+    for shard in &scrape.status.shards {
+        shard.report.users.iter().for_each(|(user, usage)| samples.add(&[&shard.shard.0, user], of(usage)));
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Sample {
 }
 
 /// The latencies p50, p99 and p99.9; `None` if there were no requests.
-pub(super) type Percentiles = Option<[Duration; 3]>;
+pub(crate) type Percentiles = Option<[Duration; 3]>;
 
 /// The load of a core during one sampling interval.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -131,7 +131,7 @@ impl Counted {
 
 /// Returns the latency percentiles of the requests that were recorded between the histogram snapshots `before` and
 /// `now`.
-fn percentiles(now: &Histogram, before: &Histogram) -> Percentiles {
+pub(crate) fn percentiles(now: &Histogram, before: &Histogram) -> Percentiles {
     let new = now.cumulative().zip(before.cumulative()).map(|((end, now), (_, before))| (end, now - before));
     let new: Vec<(Option<Duration>, u64)> = new.collect();
     let all = new.last().map_or(0, |(_, count)| *count);

@@ -28,6 +28,7 @@ use crate::metrics::shard_threads;
 pub(crate) use browse::{get_values, key_values, list_keys, value_digest};
 use events::Events;
 use history::History;
+pub(crate) use history::percentiles;
 pub(crate) use look_up::look_up;
 pub(crate) use query::Query;
 

@@ -77,7 +77,7 @@ impl Memory {
         status.shards.iter().enumerate().map(core).collect()
     }
 
-    fn load_history(&self) -> LoadHistory {
+    pub(crate) fn load_history(&self) -> LoadHistory {
         let rates = |of: fn(&Sample) -> f64| {
             self.history.samples.iter().map(|sample| of(sample).round() as u64).collect::<Vec<_>>()
         };

@@ -8,14 +8,15 @@ mod unusual;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Options, Refusal};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits, shard_of};
 use rustix::process::Signal;
-use volume::{Volume, run, why_not};
+pub(crate) use volume::Volume;
+use volume::{run, why_not};
 
 use crate::support::{TestCluster, TestNode, eventually, http_get, skip};
 
@@ -166,7 +167,7 @@ fn came_back(what: &str, after: Duration) {
 }
 
 /// Creates the volume of a test. Prints a skip and returns `None` if no file system can be created.
-fn made(volume: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
+pub(crate) fn made(volume: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
     if let Some(why) = why_not() {
         let test = std::thread::current();
         skip(&format!("{}: no file systems of its own here ({why})", test.name().unwrap_or_default()));
@@ -389,23 +390,10 @@ impl Patient {
 #[test]
 #[ignore = "second tier: needs root and loop devices"]
 fn a_slow_disk_slows_writes_and_not_reads_of_what_is_in_memory() {
-    let group = Path::new("/sys/fs/cgroup/blkio").join(format!("rondo-test-{}", std::process::id()));
-    if !group.parent().is_some_and(|blkio| blkio.join("blkio.throttle.write_bps_device").exists()) {
-        return skip("a slow disk: no blkio controller of cgroup v1 here");
-    }
     let Some(volume) = made(|| Volume::create(512, &[])) else { return };
     let mut patient = patient_on(&volume, "");
     patient.put_many("before", 200, 1000);
-    if let Err(error) = std::fs::create_dir(&group) {
-        return skip(&format!("a slow disk: {}: {error}", group.display()));
-    }
-    let _gone = GroupGuard(&group);
-    let numbers =
-        std::fs::read_to_string(format!("/sys/block/{}/dev", volume.device())).expect("the device has numbers");
-    let limit = format!("{} 200000", numbers.trim());
-    std::fs::write(group.join("blkio.throttle.write_bps_device"), limit).expect("the limit is taken");
-    let pid = patient.node().pid().to_string();
-    std::fs::write(group.join("cgroup.procs"), pid).expect("the node goes in");
+    let Some(_throttle) = Throttle::of(&volume, patient.node().pid(), ("write_bps_device", 200_000)) else { return };
     let (mut puts, mut times, began) = (0, Vec::new(), Instant::now());
     while began.elapsed() < Duration::from_secs(6) {
         puts += u32::from(patient.put(&format!("slow-{puts}"), 50_000).is_ok());
@@ -422,15 +410,33 @@ fn a_slow_disk_slows_writes_and_not_reads_of_what_is_in_memory() {
     patient.survive(|| {});
 }
 
-/// Removes the group when the test ends; its processes have ended by then or go back to the root group.
-struct GroupGuard<'a>(&'a Path);
+/// Limits the I/O of a process on a volume. On drop the process goes back to the root group, if it still runs.
+pub(crate) struct Throttle(PathBuf);
 
-impl Drop for GroupGuard<'_> {
+impl Throttle {
+    /// Sets the limit `blkio.throttle.NAME`. Prints a skip and returns `None` if that is not possible here.
+    pub(crate) fn of(volume: &Volume, pid: u32, (name, limit): (&str, u64)) -> Option<Throttle> {
+        let group = Path::new("/sys/fs/cgroup/blkio").join(format!("rondo-test-{pid}"));
+        let file = format!("blkio.throttle.{name}");
+        if !group.with_file_name(&file).exists() || std::fs::create_dir(&group).is_err() {
+            skip("a slow disk: no writable blkio controller of cgroup v1 here");
+            return None;
+        }
+        let (throttle, numbers) =
+            (Throttle(group), std::fs::read_to_string(format!("/sys/block/{}/dev", volume.device())));
+        let limit = format!("{} {limit}", numbers.expect("the device has numbers").trim());
+        std::fs::write(throttle.0.join(file), limit).expect("the limit is taken");
+        std::fs::write(throttle.0.join("cgroup.procs"), pid.to_string()).expect("the node goes in");
+        Some(throttle)
+    }
+}
+
+impl Drop for Throttle {
     fn drop(&mut self) {
         let root = self.0.parent().expect("it lies below the root").join("cgroup.procs");
         for pid in std::fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default().lines() {
             let _ = std::fs::write(&root, pid);
         }
-        let _ = std::fs::remove_dir(self.0);
+        let _ = std::fs::remove_dir(&self.0);
     }
 }

@@ -17,6 +17,7 @@ pub mod redis;
 pub mod s3;
 pub mod shell;
 pub mod switch;
+pub mod users;
 pub mod watched_cluster;
 
 use std::cell::RefCell;

@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::ClusterNodes;
+use crate::command_stats::CommandStats;
 
 /// The number of databases that `SELECT` accepts by number.
 pub(crate) const DATABASES: u8 = 16;
@@ -33,7 +34,7 @@ pub struct NodeFacts {
 
 /// A recent snapshot of the node's state, summed over all shards. The connection and byte counts include all protocols,
 /// not only Redis.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeSnapshot {
     /// Whether the node refuses writes. It does so if a health problem prevents writing, or if it can reach too few
     /// replicas.
@@ -43,6 +44,7 @@ pub struct NodeSnapshot {
     pub connections_refused: u64,
     /// The number of commands from Redis clients.
     pub commands: u64,
+    pub command_stats: CommandStats,
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub resident_bytes: u64,

@@ -1,17 +1,17 @@
-//! Introspection commands: `INFO`, `CONFIG GET`, `COMMAND` and `CLIENT INFO`.
-
-use core::fmt::Write;
+//! Introspection commands: `INFO`, `CONFIG GET` and `COMMAND`.
 
 use crate::arguments::Arguments;
-use crate::commands::{COMMANDS, CommandError, CommandInfo, CommandKind, find};
-use crate::facts::{ClientFacts, NodeFacts, NodeSnapshot};
+use crate::commands::{
+    COMMANDS, CommandError, CommandInfo, CommandKind, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS, find,
+};
+use crate::facts::{NodeFacts, NodeSnapshot};
 use crate::glob::matches;
 use crate::reply::Reply;
 use crate::slots::SLOTS;
 
 /// The Redis version that rondo reports and emulates. Clients use it to decide which commands to send.
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
-/// Returns the reply text of `INFO`. If `sections` is empty, all sections are included.
+/// Returns the reply text of `INFO`. If `sections` is empty, all sections but `commandstats` are included.
 pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     let uptime = now.saturating_sub(node.started_at) / 1000;
     let server = format!(
@@ -51,21 +51,26 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
          total_net_output_bytes:{bytes_out}\r\nrejected_connections:{connections_refused}\r\nevicted_keys:0\r\n"
     );
     let keyspace = keyspace_lines(node);
-    let all: [(&str, &str); 8] = [
+    let command_stats = node.state.command_stats.lines();
+    let all: [(&str, &str); 9] = [
         ("Server", &server),
         ("Clients", &clients),
         ("Memory", &memory),
         ("Persistence", "loading:0\r\naof_enabled:1\r\n"),
         ("Stats", &stats),
         ("Replication", "role:master\r\nconnected_slaves:0\r\n"),
+        ("Commandstats", &command_stats),
         ("Cluster", &cluster),
         ("Keyspace", &keyspace),
     ];
     let is_wanted = |name: &str| {
-        let matches = |section: &String| {
-            name.eq_ignore_ascii_case(section) || ["all", "default", "everything"].contains(&section.as_str())
+        let is_default = name != "Commandstats";
+        let matches = |section: &String| match section.as_str() {
+            "all" | "everything" => true,
+            "default" => is_default,
+            section => name.eq_ignore_ascii_case(section),
         };
-        sections.is_empty() || sections.iter().any(matches)
+        sections.is_empty() && is_default || sections.iter().any(matches)
     };
     let wanted = all.iter().filter(|(name, _)| is_wanted(name));
     wanted.map(|(name, text)| format!("# {name}\r\n{text}")).collect::<Vec<_>>().join("\r\n")
@@ -97,6 +102,7 @@ pub(crate) fn time(now: u64, reply: &mut Reply<'_>) {
 /// Answers `CONFIG GET`. Knows only the settings that clients query at startup, with values that describe rondo.
 pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u8]> + Clone, reply: &mut Reply<'_>) {
     let port = node.port.to_string();
+    let (slow_from, slow_entries) = (SLOWLOG_FROM_MICROS.to_string(), SLOWLOG_ENTRIES_MAX.to_string());
     let settings = [
         ("appendfsync", "always"),
         ("appendonly", "yes"),
@@ -108,6 +114,8 @@ pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u
         ("port", &port),
         ("proto-max-bulk-len", "1048576"),
         ("save", ""),
+        ("slowlog-log-slower-than", &slow_from),
+        ("slowlog-max-len", &slow_entries),
         ("timeout", "0"),
     ];
     let is_wanted =
@@ -118,28 +126,6 @@ pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());
     }
-}
-
-/// Formats the line that describes one connection in the replies to `CLIENT INFO` and `CLIENT LIST`.
-pub(crate) fn client(
-    facts: &ClientFacts,
-    now: u64,
-    names: [&[u8]; 3],
-    (database, [channels, patterns]): (&str, [usize; 2]),
-    protocol: u8,
-) -> String {
-    let ClientFacts { id, from, to, since } = facts;
-    let age = now.saturating_sub(*since) / 1000;
-    let mut line = format!("id={id} addr={from} laddr={to} fd=-1 name={} age={age} idle=0 flags=N ", text(names[0]));
-    let (library, version) = (text(names[1]), text(names[2]));
-    // Writing to a `String` cannot fail.
-    let _ = write!(line, "db={database} sub={channels} psub={patterns} multi=-1 cmd=client user=default ");
-    let _ = write!(line, "lib-name={library} lib-ver={version} resp={protocol}");
-    line
-}
-
-fn text(name: &[u8]) -> std::borrow::Cow<'_, str> {
-    String::from_utf8_lossy(name)
 }
 
 /// Answers `COMMAND` and its subcommands.

@@ -118,6 +118,34 @@ impl KeyCommand {
         }
     }
 
+    /// False if the command only reads, deletes, or changes the time of expiry.
+    pub fn may_add(&self) -> bool {
+        match self {
+            KeyCommand::Set(_)
+            | KeyCommand::Add(_)
+            | KeyCommand::AddFloat(_)
+            | KeyCommand::Append(_)
+            | KeyCommand::Overwrite(..) => true,
+            KeyCommand::Hash(command) => {
+                !command.is_read() && !matches!(**command, HashCommand::Delete(_) | HashCommand::GetAndDelete(_))
+            }
+            KeyCommand::Get
+            | KeyCommand::GetAmongMany
+            | KeyCommand::Exists
+            | KeyCommand::Length
+            | KeyCommand::Range { .. }
+            | KeyCommand::Type
+            | KeyCommand::Expiry(_)
+            | KeyCommand::MemoryUsage
+            | KeyCommand::Delete
+            | KeyCommand::DeleteIf(..)
+            | KeyCommand::GetAndDelete
+            | KeyCommand::GetAndExpire(_)
+            | KeyCommand::ExpireAt(..)
+            | KeyCommand::Persist => false,
+        }
+    }
+
     /// Returns the lower-case name of a Redis command that this variant stands for, such as `get`.
     pub fn name(&self) -> &'static str {
         match self {

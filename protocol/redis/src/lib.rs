@@ -19,6 +19,7 @@ extern crate rondo_time_limit;
 
 mod arguments;
 mod cluster;
+mod command_stats;
 mod commands;
 mod decimal;
 mod expiry;
@@ -42,7 +43,11 @@ mod subscriptions;
 
 pub use arguments::Arguments;
 pub use cluster::{ClusterNode, ClusterNodes};
-pub use commands::{CommandError, Flushed, Hello, Joined, KeyAccess, KeyList, KeyRequest, ListReply, RedisCredentials};
+pub use command_stats::{CommandIndex, CommandStats};
+pub use commands::{
+    CommandError, Flushed, Hello, InquiryTopic, Joined, KeyAccess, KeyList, KeyRequest, ListReply, RedisCredentials,
+    SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS,
+};
 pub use expiry::{Lifetimes, Moment, TimeUnit};
 pub use facts::{ClientFacts, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
 pub use glob::{matches, prefix};

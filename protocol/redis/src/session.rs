@@ -31,6 +31,8 @@ pub struct RespSession {
     keyspace: Arc<str>,
     /// The client name, library name and library version.
     names: [Bytes; 3],
+    /// The name of the user who has logged in.
+    user: Option<Arc<str>>,
     reads_own_copy: bool,
     /// Whether the node requires a login. If it does, `RESET` logs the client out.
     is_closed: bool,
@@ -49,6 +51,7 @@ impl RespSession {
             protocol: Protocol::Resp2,
             keyspace: database(0),
             names: Default::default(),
+            user: None,
             reads_own_copy: false,
             is_closed,
             needs_login: is_closed,
@@ -156,6 +159,10 @@ impl RespSession {
             Some(hello) => self.greet(hello, node, out),
             None => Reply::new(out, self.protocol).ok(),
         }
+    }
+
+    pub fn set_user(&mut self, name: Option<Arc<str>>) {
+        self.user = name;
     }
 
     pub fn select(&mut self, keyspace: Arc<str>) {
@@ -270,6 +277,7 @@ impl RespSession {
             ConnectionCommand::Flush(flushed) if node.rules.may_flush => return Ok(Step::Flush(flushed)),
             ConnectionCommand::Flush(flushed) => return Err(flushed.refusal()),
             ConnectionCommand::Script(task) => return Ok(Step::Script(Arc::new(task))),
+            ConnectionCommand::Inquire(topic) => return Ok(Step::Inquire(topic)),
             ConnectionCommand::Wait => return Ok(Step::Wait),
             ConnectionCommand::Multi => {
                 self.transaction = Some(Box::new(Transaction::new(Arc::clone(&self.keyspace))));

@@ -122,3 +122,18 @@ fn a_rate_is_that_since_the_start_or_of_the_last_minute() {
         assert!((told / rate - 1.0).abs() < 0.05, "{told} instead of {rate}");
     }
 }
+
+#[test]
+fn a_sketch_of_bytes_finds_the_rare_key_with_a_large_value() {
+    let (mut sketch, mut now) = (HotKeys::of_bytes(3), Instant::default());
+    let named = |number: u64| ObjectKey::new(b"k", &number.to_le_bytes()).expect("a key");
+    for number in 1..=200_000 {
+        now = now + Duration::from_micros(100);
+        let (key, bytes) = if number % 1000 == 0 { (named(0), 100_000) } else { (named(number), 100) };
+        sketch.count_bytes(key.borrowed(), bytes, now);
+    }
+    let Hottest { requests_per_second: all, keys } = sketch.hottest(now);
+    assert!((1.9e6..2.1e6).contains(&all), "{all}");
+    assert_eq!(keys.len(), 1);
+    assert!(keys[0].key == named(0) && (0.45..0.58).contains(&(keys[0].requests_per_second / all)), "{keys:?}");
+}

@@ -60,6 +60,11 @@ pub trait Edit: Debug + Send + Sync {
 
     /// Bytes that the edit holds in memory, such as new values.
     fn bytes(&self) -> usize;
+
+    /// False if the edit cannot make the content larger, so that a full keyspace accepts it.
+    fn may_add(&self) -> bool {
+        true
+    }
 }
 
 /// Compares edits by address.

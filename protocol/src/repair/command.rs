@@ -1,5 +1,7 @@
 //! The commands with which an operator directs repair.
 
+use core::num::NonZeroU64;
+
 use crate::node::NodeId;
 use crate::ring::VNode;
 
@@ -15,6 +17,8 @@ pub enum RepairCommand {
     },
     /// Cancels the comparisons that an operator has requested.
     StopComparing,
+    /// Sets the ceilings of repair and of fills, in bytes per second.
+    SetRates { repair: NonZeroU64, fill: NonZeroU64 },
     /// Declares the unreachable replicas of these virtual nodes permanently lost, so that the virtual nodes are served
     /// with the data of the reachable replicas.
     AcceptLoss {

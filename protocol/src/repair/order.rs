@@ -13,6 +13,7 @@ pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut
             super::proceed(operations, cx);
         }
         RepairCommand::StopComparing => cx.state.repair.rounds.stop_asked(),
+        RepairCommand::SetRates { repair, fill } => cx.state.repair.rate_limiter.set_rates([*repair, *fill]),
         RepairCommand::AcceptLoss { vnodes } => vnodes.iter().for_each(|vnode| wounds::accept(*vnode, cx)),
     }
 }

@@ -51,6 +51,11 @@ impl RepairRateLimiter {
         RepairRateLimiter { ceilings, device_bytes: 0, device_until: None, is_core_busy: false, core_until: Instant(0) }
     }
 
+    /// Replaces the ceilings, and ends the pauses that the former ones demanded.
+    pub(super) fn set_rates(&mut self, rates: [NonZeroU64; 2]) {
+        self.ceilings = rates.map(|bytes_a_second| Ceiling { bytes_a_second, paid_until: Instant(0) });
+    }
+
     /// Sets the share of the recent time in which the shard was running or waiting for the CPU.
     pub(crate) fn set_load(&mut self, busy_percent: u8) {
         self.is_core_busy = BUSY_PERCENT < busy_percent;

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use super::Quotas;
 use crate::access::Access;
 use crate::encoding::{DecodeError, Field, Reader, fields, optional};
 use crate::view::Keyspace;
@@ -38,13 +39,14 @@ pub struct ClusterSettings {
     pub keyspaces: Vec<Keyspace>,
     pub access: Access,
     pub schedule: Option<BackupSchedule>,
-    /// The names of the compressed keyspaces. They follow the other fields, if there are any.
+    /// The names of the compressed keyspaces. They follow the other fields, if there are any, or quotas.
     pub compressed: Vec<String>,
+    /// They come last, if there are any.
+    pub quotas: Quotas,
 }
 
 fields!(BackupSchedule: to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis);
 fields!(BackupAge: good_at, overdue_at);
-fields!(ClusterSettings: keyspaces, access, schedule; compressed);
 optional!(BackupSchedule);
 
 impl BackupSchedule {
@@ -67,9 +69,14 @@ impl BackupSchedule {
 impl ClusterSettings {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        self.append(&mut bytes);
-        if !self.compressed.is_empty() {
+        self.keyspaces.append(&mut bytes);
+        self.access.append(&mut bytes);
+        self.schedule.append(&mut bytes);
+        if !self.compressed.is_empty() || !self.quotas.is_empty() {
             self.compressed.append(&mut bytes);
+        }
+        if !self.quotas.is_empty() {
+            self.quotas.append(&mut bytes);
         }
         bytes
     }
@@ -77,9 +84,14 @@ impl ClusterSettings {
     /// Decodes the settings. Bytes after the known fields are ignored.
     pub fn decode(bytes: Bytes) -> Result<ClusterSettings, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let mut settings: ClusterSettings = reader.read("settings")?;
+        let (keyspaces, access, schedule) =
+            (reader.read("keyspaces")?, reader.read("access")?, reader.read("schedule")?);
+        let mut settings = ClusterSettings { keyspaces, access, schedule, ..ClusterSettings::default() };
         if reader.remaining() != 0 {
             settings.compressed = reader.read("compressed keyspaces")?;
+        }
+        if reader.remaining() != 0 {
+            settings.quotas = reader.read("quotas")?;
         }
         Ok(settings)
     }
@@ -116,9 +128,10 @@ mod tests {
 
     #[test]
     fn settings_are_read_as_they_were_written() {
-        for compressed in [Vec::new(), vec!["carts".to_owned()]] {
-            let (access, schedule) = (Access::closed(), Some(nightly()));
-            let settings = ClusterSettings { access, schedule, keyspaces: Vec::new(), compressed };
+        let limited = vec![crate::topology::KeyspaceQuota { name: "carts".to_owned(), bytes_max: 7 }];
+        for (compressed, keyspaces) in [(vec![], vec![]), (vec!["carts".to_owned()], vec![]), (vec![], limited)] {
+            let (access, schedule, quotas) = (Access::closed(), Some(nightly()), Quotas { users: vec![], keyspaces });
+            let settings = ClusterSettings { access, schedule, keyspaces: Vec::new(), compressed, quotas };
             assert_eq!(ClusterSettings::decode(settings.encode().into()), Ok(settings));
         }
     }

@@ -11,7 +11,7 @@
 use core::time::Duration;
 
 use super::readmission::readmission_epoch;
-use super::{BackupSchedule, Goal, LostDisk, Member, Topology};
+use super::{BackupSchedule, Goal, LostDisk, Member, QuotaChange, Topology};
 use crate::access::{Access, AccessError, NodeKey};
 use crate::causality::Hlc;
 use crate::limits::{KEYSPACES_MAX, NODES_MAX, RECOVERY_EPOCHS, REPLICAS_MAX};
@@ -106,6 +106,8 @@ pub enum TopologyChange {
         name: String,
         is_on: bool,
     },
+    /// Requires that no member runs version 0.2.0 or an earlier one.
+    SetQuota(QuotaChange),
 }
 
 /// The nodes that vote on a change.
@@ -177,6 +179,8 @@ pub enum ChangeError {
     KeysLeft { name: String },
     #[error("there is no keyspace {name}; `rondo keyspace list` lists the keyspaces")]
     UnknownKeyspace { name: String },
+    #[error("there is no user {name}; `rondo user list` lists all users")]
+    UnknownUser { name: String },
     /// The request is based on an older state of the keyspace, and would undo another change.
     #[error("keyspace {name} was altered concurrently; check `rondo keyspace list` and try again")]
     AlteredBefore { name: String },
@@ -277,7 +281,9 @@ impl Topology {
             TopologyChange::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
             TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
+            TopologyChange::SetQuota(change) => topology.set_quota(change)?,
         }
+        topology.remove_unowned_quotas();
         debug_assert!(
             topology.sweeps == self.sweeps
                 || self.next.is_none() && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),

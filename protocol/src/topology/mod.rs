@@ -9,6 +9,7 @@ mod backups;
 pub mod change;
 mod compression;
 mod goal;
+mod quotas;
 mod readmission;
 pub mod sweeps;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub use backups::{BackupAge, BackupSchedule, ClusterSettings};
 pub use change::{ChangeError, TopologyChange, Voters};
 pub use compression::CompressedKeyspace;
 pub use goal::Goal;
+pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
 pub use sweeps::{Sweep, Sweeps};
 
 use crate::access::{Access, NodeKey};
@@ -84,6 +86,7 @@ pub struct Topology {
     /// Sorted by name. A dropped keyspace stays here until its name is free, so that no member decompresses its keys
     /// before it has removed them.
     pub compressed: Vec<CompressedKeyspace>,
+    pub quotas: Quotas,
 }
 
 /// A data directory that an operator has declared permanently lost.
@@ -108,13 +111,15 @@ const HAS_BACKUPS: u8 = 0x40;
 const HAS_MORE: u8 = 0x20;
 /// A further flag: the compressed keyspaces follow.
 const MORE_COMPRESSION: u8 = 0x01;
+/// A further flag: the quotas follow.
+const MORE_QUOTAS: u8 = 0x02;
 
 /// The encoding starts with the regular fields, in order. In a cluster with TLS, the members' TLS keys follow in member
-/// order, and then the access settings. The backup schedule and the compressed keyspaces come last.
+/// order, and then the access settings. The backup schedule, the compressed keyspaces and the quotas come last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
-        let flags = flags | if self.compressed.is_empty() { 0 } else { HAS_MORE };
+        let flags = flags | if self.further_flags() == 0 { 0 } else { HAS_MORE };
         self.cluster_id.append(out);
         self.cluster.append(out);
         self.epoch.append(out);
@@ -132,8 +137,13 @@ impl Field for Topology {
         }
         self.backups.iter().for_each(|schedule| schedule.append(out));
         if flags & HAS_MORE != 0 {
-            MORE_COMPRESSION.append(out);
+            self.further_flags().append(out);
+        }
+        if !self.compressed.is_empty() {
             self.compressed.append(out);
+        }
+        if !self.quotas.is_empty() {
+            self.quotas.append(out);
         }
     }
 
@@ -157,6 +167,7 @@ impl Field for Topology {
             access: Access::default(),
             backups: None,
             compressed: Vec::new(),
+            quotas: Quotas::default(),
         };
         if has_keys {
             for member in &mut topology.members {
@@ -169,8 +180,13 @@ impl Field for Topology {
         }
         if bits & HAS_MORE != 0 {
             let more: u8 = reader.read("further flags")?;
-            topology.compressed = reader.read("compressed keyspaces")?;
-            if more != MORE_COMPRESSION || topology.compressed.is_empty() {
+            if more & MORE_COMPRESSION != 0 {
+                topology.compressed = reader.read("compressed keyspaces")?;
+            }
+            if more & MORE_QUOTAS != 0 {
+                topology.quotas = reader.read("quotas")?;
+            }
+            if more == 0 || more != topology.further_flags() {
                 return Err(DecodeError::BadValue { what: "further flags", found: more.into() });
             }
         }
@@ -224,6 +240,7 @@ impl Topology {
             access,
             backups: None,
             compressed: Vec::new(),
+            quotas: Quotas::default(),
         };
         if cluster_id == 0 {
             let mut bytes = Vec::new();
@@ -251,7 +268,7 @@ impl Topology {
             self.members.iter().filter(|member| self.lost(member).is_some_and(|lost| lost.is_written_off));
         let written_off = written_off.map(Member::id).collect();
         let (dropped, sweeps, access) = (self.dropped.clone(), self.sweeps, Arc::new(self.access.clone()));
-        let compressed = self.compressed.clone();
+        let (compressed, quotas) = (self.compressed.clone(), Arc::new(self.quotas.clone()));
         Ok(ClusterView {
             epoch,
             cluster_id,
@@ -264,7 +281,18 @@ impl Topology {
             sweeps,
             access,
             compressed,
+            quotas,
         })
+    }
+
+    /// True if versions up to 0.2.0 cannot read this topology.
+    pub fn has_further_parts(&self) -> bool {
+        self.further_flags() != 0
+    }
+
+    fn further_flags(&self) -> u8 {
+        let compression = if self.compressed.is_empty() { 0 } else { MORE_COMPRESSION };
+        compression | if self.quotas.is_empty() { 0 } else { MORE_QUOTAS }
     }
 
     /// Returns the member's entry in the list of lost data directories, if its current directory was declared lost.
@@ -296,7 +324,7 @@ impl Topology {
             return self.clone();
         }
         let access = if self.has_keys() { Access::closed() } else { Access::default() };
-        Topology { access, ..self.clone() }
+        Topology { access, quotas: Quotas::default(), ..self.clone() }
     }
 
     pub fn member(&self, node: NodeId) -> Option<&Member> {

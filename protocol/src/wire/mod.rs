@@ -20,6 +20,7 @@ pub mod peer;
 pub mod peer_codec;
 pub mod peer_hello;
 mod peer_version;
+pub mod quota;
 pub mod refusal_cause;
 pub mod reply;
 pub mod request;

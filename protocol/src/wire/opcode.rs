@@ -70,6 +70,7 @@ numbered! {
         Call = 0x89,
         /// A node's answer to the peer message `Call`. Available since peer protocol version 2.
         Called = 0x8a,
+        Quotas = 0x8c,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Replicate`].
         Replicate = 0x90,
         Replicated = 0x91,

@@ -16,6 +16,7 @@ use crate::ticket::{Lsn, Ticket};
 use crate::topology::AgreementMessage;
 use crate::wire::PeerVersion;
 use crate::wire::gossip::GossipMessage;
+use crate::wire::quota::QuotaReport;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
 
@@ -238,6 +239,8 @@ pub enum PeerMessage {
         /// The response body: JSON of at most [`crate::limits::CALL_BODY_BYTES_MAX`] bytes.
         body: Bytes,
     },
+    /// The sender's measurements for quotas, exchanged between the first shards of two nodes.
+    Quotas { report: Box<QuotaReport> },
 }
 
 impl PeerMessage {
@@ -252,7 +255,8 @@ impl PeerMessage {
             | PeerMessage::Changes { .. }
             | PeerMessage::WantRecords { .. }
             | PeerMessage::Records { .. } => PeerVersion::Four,
-            PeerMessage::Fetched { answer: FetchAnswer::Covered | FetchAnswer::Checked(_), .. } => PeerVersion::Five,
+            PeerMessage::Fetched { answer: FetchAnswer::Covered | FetchAnswer::Checked(_), .. }
+            | PeerMessage::Quotas { .. } => PeerVersion::Five,
             _ => PeerVersion::One,
         }
     }
@@ -290,7 +294,8 @@ impl PeerMessage {
             | PeerMessage::Gossip { .. }
             | PeerMessage::Agree { .. }
             | PeerMessage::Call { .. }
-            | PeerMessage::Called { .. } => None,
+            | PeerMessage::Called { .. }
+            | PeerMessage::Quotas { .. } => None,
         }
     }
 }

@@ -192,6 +192,7 @@ messages! {
     HintsTaken { group, mark }
     Call { ticket, kind, body }
     Called { ticket, status, body }
+    Quotas { report }
 }
 
 /// A forwarded request is encoded as one byte for its kind, followed by its options and its per-key fields in the same

@@ -15,7 +15,7 @@ numbered! {
         /// Adds incremental repair from a log position, and bulk loading of empty token ranges with objects in their
         /// on-disk format.
         Four = 4,
-        /// Adds the coordinator's repair cursor to a fetch, and the answers to it.
+        /// Adds the coordinator's repair cursor to a fetch, the answers to it, and the reports for quotas.
         Five = 5,
     }
 }

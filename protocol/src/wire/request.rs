@@ -208,6 +208,19 @@ impl DataRequest {
         }
     }
 
+    /// True if the request may make its keyspace larger.
+    pub fn may_add(&self) -> bool {
+        match self {
+            DataRequest::Get { .. }
+            | DataRequest::WatchGet { .. }
+            | DataRequest::ListKeys { .. }
+            | DataRequest::Delete { .. } => false,
+            DataRequest::Put { .. } => true,
+            DataRequest::Change { change, .. } => change.action != Action::Delete,
+            DataRequest::Edit { edit, .. } => edit.may_add(),
+        }
+    }
+
     pub fn options(&self) -> &RequestOptions {
         match self {
             DataRequest::Get { options, .. }

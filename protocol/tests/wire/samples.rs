@@ -543,6 +543,10 @@ pub fn peer_samples() -> Vec<Sample> {
     let admitted = PeerAdmitted { topology: agreed() };
     let compressed = vec![topology::CompressedKeyspace { name: "carts".to_owned(), since: 7 }];
     let compressing = PeerAdmitted { topology: Topology { compressed, ..agreed() } };
+    let user = topology::UserQuota { name: "anonymous".to_owned(), requests_per_second: 500, ..Default::default() };
+    let keyspaces = vec![topology::KeyspaceQuota { name: "carts".to_owned(), bytes_max: 1 << 30 }];
+    let limiting =
+        PeerAdmitted { topology: Topology { quotas: topology::Quotas { users: vec![user], keyspaces }, ..agreed() } };
     let (secured, proof) = (PeerAdmitted { topology: secured() }, PeerProof { proof: [0xab; 32] });
     let mut all = vec![
         sample(
@@ -572,6 +576,12 @@ pub fn peer_samples() -> Vec<Sample> {
             "PEER_ADMITTED with the compressed keyspace carts",
             encoded(|out| compressing.encode(out)),
             PeerFrame::Admitted(compressing.clone()),
+        ),
+        sample(
+            "peer_admitted_quotas",
+            "PEER_ADMITTED with quotas for anonymous and for the keyspace carts",
+            encoded(|out| limiting.encode(out)),
+            PeerFrame::Admitted(limiting.clone()),
         ),
         sample("peer_proof", "PEER_PROOF", encoded(|out| proof.encode(out)), PeerFrame::Proof(proof)),
     ];
@@ -661,6 +671,11 @@ fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("fetch_cursor", "FETCH with a cursor at record 1000", fetch(Some(CoverAsk { cursor, is_checked: false }))),
         ("fetched_covered", "FETCHED: nothing after the cursor", fetched(FetchAnswer::Covered)),
         ("fetched_checked", "FETCHED: the object behind a covered answer", fetched(FetchAnswer::Checked(one))),
+        ("quotas", "QUOTAS: one user's demand, and one keyspace's size", {
+            use rondo_protocol::wire::quota::{QuotaReport, UserDemand};
+            let users = vec![UserDemand { user: 7, own: [1000, 64_000], seen: [3000, 192_000] }];
+            PeerMessage::Quotas { report: Box::new(QuotaReport { users, keyspaces: vec![(9, 4096)] }) }
+        }),
     ]
 }
 
@@ -719,6 +734,7 @@ fn agreed() -> Topology {
         dropped: vec!["old".to_owned()],
         backups: None,
         compressed: Vec::new(),
+        quotas: topology::Quotas::default(),
         sweeps: Sweeps::default().with(3, Hlc(HLC_1)).with(5, Hlc(HLC_2)),
         access: Access::default(),
     }

@@ -90,6 +90,8 @@ impl Shard {
     pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
         let (mut get, began) = self.device_reads.slots[id.0].take().expect("each read ends once");
         self.device.meter.note_operation(DeviceOperation::ColdRead, now.instant - began);
+        self.counters.timed_reads += 1;
+        self.counters.read_micros += (now.instant.0 - began.0) / 1000;
         self.device_reads.free.push(id.0);
         self.device_reads.progress_at = now.instant;
         if self.disk.condition() == DiskCondition::Stalled {

@@ -59,6 +59,13 @@ impl Histogram {
         self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
     }
 
+    /// The durations that were recorded after `before`, an earlier state of this histogram.
+    #[must_use]
+    pub fn since(&self, before: &Histogram) -> Histogram {
+        let counts = core::array::from_fn(|bucket| self.counts[bucket] - before.counts[bucket]);
+        Histogram { counts, sum_nanos: self.sum_nanos - before.sum_nanos }
+    }
+
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }

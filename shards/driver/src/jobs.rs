@@ -129,6 +129,13 @@ impl Shard {
         self.jobs.waiting.push_back((needed, job));
     }
 
+    /// Queues a job for the store thread. It is dropped if the shard is stopping.
+    pub fn run_on_store(&mut self, job: StoreJob) {
+        if self.phase != ShardPhase::Stopping {
+            self.jobs.take_back(job);
+        }
+    }
+
     /// Marks ranges of stored data as lost, so that the core repairs them from the other replicas. The marks are made
     /// durable shortly afterwards.
     pub fn add_wounds(&mut self, now: Now, wounds: Vec<Wound>, out: &mut Outputs) {

@@ -83,3 +83,17 @@ pub const CURSORS_SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which a shard checks whether its saved repair cursors (positions in other replicas' logs) need an early
 /// save. This is also the minimum time between saves, each of which syncs a file.
 pub const CURSORS_LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between two reports of a shard for the quotas. A change of the load has reached all nodes after three.
+pub const QUOTA_INTERVAL: Duration = Duration::from_millis(100);
+/// A node reports to each other node, so above 25 members the time between its reports grows by this much for each.
+pub const QUOTA_INTERVAL_PER_NODE: Duration = Duration::from_millis(4);
+/// The number of intervals for which a report counts.
+pub const QUOTA_INTERVALS_KEPT: u32 = 8;
+/// The least delay of a link that is reported. Shorter ones come from the turns and ticks of both sides.
+pub const LINK_DELAY_MIN: Duration = Duration::from_millis(10);
+/// How long the shortest transit time of a link serves as its base. Two clocks drift apart by less than 3 ms meanwhile.
+pub const LINK_BASE_FOR: Duration = Duration::from_secs(30);
+/// The number of keys with siblings that a shard remembers.
+pub const SIBLING_KEYS_MAX: usize = 32;
+/// The least time between two saves of those keys. Each costs a sync of the catalogue.
+pub const SIBLING_KEYS_SAVE_INTERVAL: Duration = Duration::from_secs(10);

@@ -34,6 +34,9 @@ impl Shard {
         while let Ok(true) = decoded {
             decoded = decode_some(version, said, &mut heard);
             self.fetch_ahead_for(&heard);
+            if let Some((stamp, _)) = heard.first() {
+                self.link_delays.on_message((link, from.node), stamp.clock, now.instant);
+            }
             for (stamp, message) in heard.drain(..) {
                 words.add(stamp, &message);
                 self.notice_epoch(now, from.node, stamp.epoch, out);
@@ -81,6 +84,7 @@ impl Shard {
         match message {
             PeerMessage::Gossip { gossip } => self.on_gossip(now, from.node, stamp.epoch, gossip),
             PeerMessage::Agree { word } => self.on_agreement_message(now, from.node, *word, out),
+            PeerMessage::Quotas { report } => self.on_quota_report(now.instant, from.node, *report),
             PeerMessage::Call { ticket, kind, body } => self.on_call(from.node, (ticket, kind, body), out),
             PeerMessage::Called { ticket, status, body } => {
                 self.on_call_answer(from.node, ticket, CallAnswer { status, body }, out);

@@ -5,6 +5,7 @@
 
 use core::num::NonZeroU16;
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use rondo_protocol::access::{Entrance, NodeKey, PeerCredentials};
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::cluster::{KnownAddresses, Links, handshake};
-use rondo_protocol::node::PeerShard;
+use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::topology::BackupAge;
@@ -149,6 +150,7 @@ impl Shard {
         let (before, has_new_compression) = (self.view().sweeps, self.view().compressed != view.compressed);
         self.handle(now, Event::ViewChanged { view: Arc::clone(view) }, out);
         self.look_for_old_copy(now, before, out);
+        self.forget_sibling_keys_of_dropped();
         if has_new_compression {
             self.notify_compression();
         }
@@ -157,6 +159,11 @@ impl Shard {
     /// Records that a message was dropped because its link's send buffer was full.
     pub fn message_lost(&mut self, now: Now, link: Ticket, message: &PeerMessage) {
         self.links.lost(link, message, now.instant);
+    }
+
+    /// Returns the longest delay since the last call of each peer whose messages were late.
+    pub fn take_link_delays(&mut self, now: Instant) -> BTreeMap<NodeId, Duration> {
+        self.link_delays.take(now)
     }
 
     pub fn links(&self) -> &Links {

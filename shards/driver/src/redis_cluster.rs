@@ -71,12 +71,19 @@ impl Shard {
     /// Estimates the cluster-wide key count of a keyspace from this node's count `own`, assuming that keys are spread
     /// evenly over the ring.
     pub fn keys_in_cluster(&self, keyspace: &Keyspace, own: u64) -> u64 {
-        let (view, copies) = (self.view(), usize::from(self.view().copies_of(keyspace)));
-        if own == 0 || view.ring.nodes().len() <= copies {
+        let (view, copies) = (self.view(), self.view().copies_of(keyspace));
+        if own == 0 || view.ring.nodes().len() <= copies.into() {
             return own;
         }
-        let is_own = |vnode: &VNode| view.ring.preference_list(*vnode).iter().take(copies).any(|node| *node == view.me);
-        own.saturating_mul(vnodes(view).len() as u64) / vnodes(view).filter(is_own).count().max(1) as u64
+        own.saturating_mul(vnodes(view).len() as u64) / self.vnodes_held(copies).max(1)
+    }
+
+    /// The number of virtual nodes that this node stores of a keyspace with `copies` replicas.
+    pub(crate) fn vnodes_held(&self, copies: u8) -> u64 {
+        let view = self.view();
+        let is_own =
+            |vnode: &VNode| view.ring.preference_list(*vnode).iter().take(copies.into()).any(|node| *node == view.me);
+        vnodes(view).filter(is_own).count() as u64
     }
 
     fn reaches_replicas(&self) -> bool {

@@ -66,12 +66,15 @@ use crate::device_share::DeviceShare;
 use crate::disk::DiskLook;
 use crate::jobs::{Jobs, losses_of, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
+use crate::link_delays::LinkDelays;
 use crate::log_tasks::LogState;
 use crate::maintenance::Maintenance;
 use crate::output::{Output, Outputs};
 use crate::overwrites::Floor;
 use crate::peers::{Introduction, LINK_LOOK_INTERVAL};
+use crate::quotas::QuotaExchange;
 use crate::shortcuts::Shortcut;
+use crate::sibling_keys::SiblingKeys;
 use crate::write_throttle::WriteThrottle;
 
 /// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
@@ -114,6 +117,9 @@ pub struct Shard {
     /// The node's control plane (gossip and topology agreement); `None` on all shards but the first.
     pub(crate) control: Option<Control>,
     pub(crate) calls: Calls,
+    pub(crate) quotas: QuotaExchange,
+    pub(crate) sibling_keys: SiblingKeys,
+    pub(crate) link_delays: LinkDelays,
     pub(crate) rate: Rate,
     pub(crate) phase: ShardPhase,
     pub(crate) counters: StoreCounters,
@@ -171,6 +177,9 @@ pub struct StoreCounters {
     pub lookup_failures: u64,
     /// Copies from peers that were taken as later than the object on the disk, without reading it.
     pub blind_overwrites: u64,
+    /// Device reads for gets, and the sum of their latencies in microseconds.
+    pub timed_reads: u64,
+    pub read_micros: u64,
 }
 
 impl Shard {
@@ -178,6 +187,7 @@ impl Shard {
         let ShardParts { index, introduction, actor, view, durable_state, recovered, directory, repair, now } = parts;
         let cursor_saver = CursorSaver::new(&recovered.manifest, now);
         let cursors = cursor_saver.find(&recovered.values);
+        let sibling_keys = SiblingKeys::load(&recovered.values);
         let Recovered { store, manifest, .. } = recovered;
         let mut store = store;
         store.check_objects(is_object);
@@ -220,6 +230,9 @@ impl Shard {
             delete_flush: DeleteFlush::default(),
             catalogue: CatalogueJobs::default(),
             calls: Calls::new(introduction.life),
+            quotas: QuotaExchange::default(),
+            sibling_keys,
+            link_delays: LinkDelays::default(),
             introduction,
             sync: SyncState::default(),
             node_troubles: Troubles::default(),
@@ -299,6 +312,7 @@ impl Shard {
         self.refresh_filter(out);
         self.maintain(now, out);
         self.save_cursors_if_due(now.instant);
+        self.save_sibling_keys(now.instant, false);
         self.tick_catalogue(now);
         self.flush_deletes_if_due(now.instant);
     }
@@ -351,6 +365,7 @@ impl Shard {
     pub fn stop(&mut self) {
         self.drain();
         self.save_cursors();
+        self.save_sibling_keys(self.links_looked, true);
         self.phase = ShardPhase::Stopping;
     }
 
@@ -509,10 +524,12 @@ impl Shard {
         match &record {
             Record::Object { key, object } => {
                 self.appends.iter_mut().for_each(|appends| appends.push((key.clone(), object.clone())));
+                self.sibling_keys.on_write(key, Some(object), self.core.view());
                 let (token, routed, object) = (key.token().0, key.routed(), object.bytes().clone());
                 self.store.append(lsn, LogRecord::Object { token, routed, object });
             }
             Record::Removed { key } => {
+                self.sibling_keys.on_write(key, None, self.core.view());
                 self.store.append(lsn, LogRecord::Removed { token: key.token().0, routed: key.routed() });
             }
             Record::HlcBound(bound) => self.store.append(lsn, LogRecord::HlcBound(bound.0)),

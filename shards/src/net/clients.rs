@@ -116,9 +116,10 @@ impl Reactor {
                     let topology = self.driver.topology();
                     self.clients.send_topology(client, request_id, &topology, now);
                 }
-                ClientWork::Keyspace(keyspace) => self.create_keyspace(*keyspace),
+                ClientWork::Keyspace(keyspace) => self.create_keyspace(client, *keyspace),
                 ClientWork::RedisLogin(login) => self.log_in_redis(client, *login),
                 ClientWork::Script(call) => self.interpret(call),
+                ClientWork::Inquiry(inquiry) => self.pass_inquiry(0, inquiry),
             }
         }
         self.admit_gathered();
@@ -169,6 +170,11 @@ impl Reactor {
         while let Some(client) = self.clients.take_largest(now) {
             self.client_sockets.close(client);
         }
+    }
+
+    /// Closes the connection with this id on an operator's command. Returns false if there is none.
+    pub(crate) fn expel_client(&mut self, id: u64) -> bool {
+        self.clients.expel(id, self.now.instant).map(|client| self.client_sockets.close(client)).is_some()
     }
 
     /// Closes the connections of stalled clients. Called a few times a second.

@@ -274,7 +274,7 @@ impl Reactor {
         from: SocketAddr,
         entrance: Entrance,
     ) -> Result<(ShardIndex, FirstMessage), Vec<u8>> {
-        let greeting = greet(frame, &self.driver.view().access, entrance).map_err(|(request_id, error)| {
+        let mut greeting = greet(frame, &self.driver.view().access, entrance).map_err(|(request_id, error)| {
             match error.code {
                 ErrorCode::Authentication => {
                     self.arrivals.log_refused_login(from, &error.message, self.now.instant);
@@ -283,6 +283,7 @@ impl Reactor {
             }
             encoded(|out| error.encode(request_id, out))
         })?;
+        greeting.from = Some(from);
         let shard = self.arrivals.shard_for(greeting.wanted_shard, self.local.shards.get());
         let is_anonymous = greeting.principal == Principal::Anonymous;
         let connected = is_anonymous.then(|| self.local.anonymous_clients.connect(from.ip(), &greeting.client_name));

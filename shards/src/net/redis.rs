@@ -11,6 +11,7 @@ use rondo_protocol::view::Keyspace;
 
 use super::reader::Source;
 use super::{Channel, Socket};
+use crate::node::activity::FirstUse;
 use crate::runtime::Stream;
 use crate::shard::mesh::{FIRST_SHARD, FirstMessage, WaitForRoom};
 use crate::shard::reactor::Reactor;
@@ -38,8 +39,11 @@ impl Reactor {
     }
 
     /// Asks the cluster to create a keyspace. If that succeeds, the keyspace appears in a later cluster view.
-    pub(super) fn create_keyspace(&self, keyspace: Keyspace) {
+    pub(super) fn create_keyspace(&self, client: Ticket, keyspace: Keyspace) {
         tracing::info!(keyspace = keyspace.name, "creating the keyspace of a Redis database on its first use");
+        if let Some((user, from)) = self.clients.sender(client) {
+            self.local.first_uses.note(FirstUse { keyspace: keyspace.name.clone(), user, from });
+        }
         self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
             reactor
                 .drive(|driver, now, out| driver.request(now, NOBODY, TopologyChange::CreateKeyspace(keyspace), out));

@@ -1,7 +1,6 @@
 //! Immutable facts about the local node that all its shards share.
 
 use core::num::NonZeroU16;
-use core::time::Duration;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,9 +17,11 @@ use rondo_protocol::wire::AdminPort;
 
 use crate::clock::Clock;
 use crate::config::NodeConfig;
+use crate::node::activity::FirstUses;
 use crate::node::calls::CallQueue;
 use crate::node::preflight::connections_max;
 use crate::node::start_error::{StartError, contradiction};
+use crate::node::tuning::Tuning;
 use crate::security::anonymous_clients::AnonymousClients;
 use crate::security::certificate::ServerCertificate;
 use crate::security::cluster_proof::ClusterProof;
@@ -49,9 +50,11 @@ pub(crate) struct LocalNode {
     pub(crate) addresses: KnownAddresses,
     /// Incoming calls for the admin service.
     pub(crate) calls: CallQueue,
+    pub(crate) first_uses: FirstUses,
     pub(crate) admin: Option<AdminPort>,
     pub(crate) connections_max: usize,
-    pub(crate) slow_after: Duration,
+    /// The settings that can change, as they were at the start.
+    pub(crate) tuning: Tuning,
     pub(crate) clock: Clock,
     pub(crate) tls: Arc<NodeTls>,
     /// True if anonymous clients may connect from other machines; see [`NodeConfig`].
@@ -131,9 +134,10 @@ impl LocalNode {
                 named: config.join.iter().map(|address| address.as_str().into()).collect(),
             },
             calls: CallQueue::default(),
+            first_uses: FirstUses::default(),
             admin: config.admin_listen.map(admin),
             connections_max: connections_max(config, topology.members.len()),
-            slow_after: config.slow_after,
+            tuning: Tuning::of(config),
             clock,
             tls,
             is_open: config.is_open,

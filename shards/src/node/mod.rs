@@ -1,5 +1,6 @@
 //! A node: starts, watches and stops its shards.
 
+pub(crate) mod activity;
 pub(crate) mod boot;
 pub(crate) mod calls;
 pub(crate) mod control_group;
@@ -16,6 +17,7 @@ pub(crate) mod scripts;
 pub(crate) mod start_error;
 pub(crate) mod threads;
 pub(crate) mod topology;
+pub(crate) mod tuning;
 
 use core::ops::ControlFlow;
 use core::time::Duration;

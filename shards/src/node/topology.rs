@@ -288,7 +288,7 @@ impl Node {
 impl Reactor {
     fn adopt(&mut self, view: &Arc<ClusterView>) {
         self.clients.await_keyspaces(&view.keyspaces, &self.driver.view().keyspaces);
-        self.clients.set_users(&view.access, self.now.instant);
+        self.clients.set_users(view, self.now.instant);
         self.drive(|driver, now, out| driver.adopt(now, view, out));
         self.note_racks();
     }

@@ -25,21 +25,26 @@ impl Load {
     /// Returns the thread's load since the last call: the percentage of time that it spent running or waiting for a CPU
     /// core. The call takes a few microseconds.
     pub(crate) fn look(&mut self, now: Instant) -> Option<u8> {
-        let mut text = [0; 64];
-        let length = self.schedstat.as_ref()?.read_at(&mut text, 0).ok()?;
-        let runnable = runnable(core::str::from_utf8(&text[..length]).ok()?)?;
+        let runnable: Duration = self.times()?.into_iter().sum();
         let (worked, passed) = (runnable.saturating_sub(self.runnable), now - self.looked);
         (self.looked, self.runnable) = (now, runnable);
         let percent = worked.as_nanos() * 100 / passed.as_nanos().max(1);
         Some(percent.min(100) as u8)
     }
+
+    /// The total time that the thread has run, and that it has waited for a CPU core.
+    pub(crate) fn times(&self) -> Option<[Duration; 2]> {
+        let mut text = [0; 64];
+        let length = self.schedstat.as_ref()?.read_at(&mut text, 0).ok()?;
+        parse_times(core::str::from_utf8(&text[..length]).ok()?)
+    }
 }
 
-/// Parses a `schedstat` line (`RUNNING WAITING SLICES`) and returns the sum of its first two fields, which are in
+/// Parses a `schedstat` line (`RUNNING WAITING SLICES`) and returns its first two fields, which are in
 /// nanoseconds.
-fn runnable(schedstat: &str) -> Option<Duration> {
+fn parse_times(schedstat: &str) -> Option<[Duration; 2]> {
     let mut numbers = schedstat.split_whitespace().map(str::parse::<u64>);
-    Some(Duration::from_nanos(numbers.next()?.ok()?.saturating_add(numbers.next()?.ok()?)))
+    Some([numbers.next()?.ok()?, numbers.next()?.ok()?].map(Duration::from_nanos))
 }
 
 #[cfg(test)]
@@ -48,8 +53,8 @@ mod tests {
 
     #[test]
     fn a_thread_that_works_is_busy_and_one_that_waits_is_not() {
-        assert_eq!(runnable("700 300 12\n"), Some(Duration::from_nanos(1000)));
-        assert_eq!(runnable("none"), None);
+        assert_eq!(parse_times("700 300 12\n"), Some([700, 300].map(Duration::from_nanos)));
+        assert_eq!(parse_times("none"), None);
         let mut load = Load::new();
         let Some(_) = load.look(Instant(0)) else {
             return rondo_test_common::skip("load of a thread: no schedstat here");

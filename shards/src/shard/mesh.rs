@@ -151,10 +151,14 @@ impl Mesh {
     }
 
     /// Hands a connection over to `shard`. Returns the connection as the error if that shard's inbox is full.
-    pub(crate) fn hand_over(&self, shard: ShardIndex, connection: HandedConnection) -> Result<(), HandedConnection> {
+    pub(crate) fn hand_over(
+        &self,
+        shard: ShardIndex,
+        connection: HandedConnection,
+    ) -> Result<(), Box<HandedConnection>> {
         let route = &self.routes[usize::from(shard.0)];
         route.work.try_send(Inbound::Connection(Box::new(connection))).map_err(|error| match error.into_inner() {
-            Inbound::Connection(connection) => *connection,
+            Inbound::Connection(connection) => connection,
             _ => unreachable!("it gives back what it was given"),
         })
     }

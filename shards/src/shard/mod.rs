@@ -10,6 +10,8 @@ pub(crate) mod losses;
 pub(crate) mod maintenance;
 pub(crate) mod mesh;
 pub(crate) mod reactor;
+mod rounds;
+pub(crate) mod seconds;
 pub(crate) mod slow_requests;
 pub(crate) mod tick;
 pub(crate) mod wake_timer;

@@ -34,6 +34,7 @@ use crate::node::local_node::LocalNode;
 use crate::node::scripts::ScriptThread;
 use crate::node::threads::WaitingThreads;
 use crate::node::topology::{ChangeOutcome, TopologyTask};
+use crate::node::tuning::Tuning;
 use crate::runtime::{DeviceReader, Notify};
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::FreeSpace;
@@ -41,6 +42,7 @@ use crate::shard::load::Load;
 use crate::shard::losses::Losses;
 use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
+use crate::shard::seconds::Seconds;
 use crate::shard::tick::Ticks;
 use crate::shard::wake_timer::WakeTimer;
 use crate::status::catch_up::CatchUp;
@@ -84,6 +86,8 @@ pub(crate) struct Reactor {
     pub(crate) catch_up: CatchUp,
     pub(crate) losses: Losses,
     pub(crate) load: Load,
+    pub(crate) seconds: Seconds,
+    pub(crate) tuning: Tuning,
     /// Threads that wait for a key inspection, which reports what each replica stores for a key. The protocol's limit
     /// on concurrent operations bounds their number.
     pub(crate) inspections: WaitingThreads<KeyInspected>,
@@ -189,13 +193,16 @@ impl Reactor {
         *clients.node_facts() = parts.local.redis_facts();
         clients.set_keyspaces(&driver.view().keyspaces, parts.local.clock.instant());
         clients.set_layout(driver.view().ring.bits(), parts.local.shards);
-        clients.note_slow(parts.local.slow_after);
+        clients.set_users(driver.view(), parts.local.clock.instant());
+        clients.set_slow_after(parts.local.tuning.slow_after);
         let device_reader = DeviceReader::new(&format!("read-{}", parts.index.0))
             .unwrap_or_else(|error| panic!("the shard cannot read from its disk: {error}"));
         SharedReactor(Rc::new(RefCell::new(Reactor {
             index: parts.index,
             peers: Peers::default(),
             now: parts.local.clock.now(),
+            seconds: Seconds::default(),
+            tuning: parts.local.tuning,
             local: parts.local,
             watch: Arc::clone(&parts.watches[usize::from(parts.index.0)]),
             watches: parts.watches,

@@ -1,13 +1,16 @@
-//! Logs slow requests, with a limit on the number of lines per second.
+//! Logs the slowest requests of a second, if they have reached the threshold. No line has a key.
+
+use core::time::Duration;
 
 use rondo_driver::clients::{SlowRequest, SlowRequests};
 use rondo_protocol::node::ShardIndex;
 
-pub(crate) fn log(shard: ShardIndex, requests: SlowRequests) {
-    let shard = shard.0;
-    let others = requests.count - requests.slowest.len() as u64;
-    for SlowRequest { kind, token, took, queue, disk, replicas, reply } in requests.slowest {
-        let millis = |time: core::time::Duration| time.as_micros() as f64 / 1000.0;
+pub(crate) fn log(shard: ShardIndex, requests: &SlowRequests, threshold: Duration) {
+    let (shard, mut others) = (shard.0, requests.over_threshold);
+    for request in requests.slowest.iter().filter(|request| threshold <= request.took) {
+        let SlowRequest { kind, user, client, keyspace, token, bytes, took, queue, disk, replicas, reply, .. } =
+            request;
+        let millis = |time: &Duration| time.as_micros() as f64 / 1000.0;
         tracing::warn!(
             shard,
             kind = kind.word(),
@@ -17,8 +20,13 @@ pub(crate) fn log(shard: ShardIndex, requests: SlowRequests) {
             disk_ms = millis(disk),
             replicas_ms = millis(replicas),
             reply_ms = millis(reply),
+            user = &**user,
+            from = client.from.map(tracing::field::display),
+            keyspace = keyspace.escape_ascii().to_string(),
+            bytes,
             "a request was slow"
         );
+        others = others.saturating_sub(1);
     }
     if 0 < others {
         tracing::warn!(shard, others, "other requests were slow too, but too many to log each");

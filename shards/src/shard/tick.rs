@@ -13,11 +13,10 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::wire::SyncState;
 
-use crate::limits::{PART_INTERVAL, REPORT_INTERVAL, SLOW_REQUESTS_INTERVAL};
+use crate::limits::{PART_INTERVAL, REPORT_INTERVAL};
 use crate::runtime::{Rest, sleep};
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::{Reactor, SharedReactor};
-use crate::shard::slow_requests;
 use crate::status::catch_up::SyncChange;
 use crate::status::watch::ShardReport;
 
@@ -38,7 +37,6 @@ pub(crate) struct Ticks {
     due: Option<Instant>,
     last_report: Instant,
     last_part: Instant,
-    last_slow: Instant,
     is_cache_shrinking: bool,
     /// An interruptible sleep, which lets an idle shard skip ticks of its periodic timer. Any input to the shard ends
     /// the sleep.
@@ -106,10 +104,8 @@ impl Reactor {
                 reactor.driver.on_shard_state(reactor.now, from, part);
             });
         }
-        if SLOW_REQUESTS_INTERVAL <= now - self.ticks.last_slow {
-            self.ticks.last_slow = now;
-            slow_requests::log(self.index, self.clients.take_slow());
-        }
+        self.report_quota_use();
+        self.end_second_if_due();
         if now - self.ticks.last_report >= REPORT_INTERVAL {
             self.ticks.last_report = now;
             self.sweep();
@@ -189,6 +185,8 @@ impl Reactor {
             counters,
             connections: self.clients.len(),
             clients: *self.clients.counters(),
+            users: self.clients.user_totals(),
+            command_stats: self.clients.command_stats().clone(),
             answers: self.clients.answers().clone(),
             disk: self.driver.disk_report(),
             spare_rate: self.driver.spare_rate(),

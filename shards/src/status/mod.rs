@@ -3,7 +3,7 @@
 pub(crate) mod catch_up;
 pub(crate) mod counters;
 pub(crate) mod node_status;
-mod redis;
+pub(crate) mod redis;
 pub(crate) mod watch;
 
 use core::num::NonZeroU16;

@@ -44,6 +44,7 @@ impl Reactor {
             state.connections_opened += report.clients.opened;
             state.connections_refused += report.clients.refused;
             state.commands += report.clients.redis_commands;
+            state.command_stats.add(&report.command_stats);
             state.bytes_in += report.counters.client_bytes_in;
             state.bytes_out += report.counters.client_bytes_out;
         }
@@ -63,7 +64,7 @@ impl Reactor {
 
 /// Returns the resident memory of the process in bytes, or 0 if it is unavailable. The kernel reads it from counters,
 /// without waiting for a disk or a lock.
-fn resident_bytes() -> u64 {
+pub fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) << 10

@@ -71,7 +71,7 @@ pub use manifest::Manifest;
 pub use memtable::FrozenMemtable;
 pub use node_dir::{
     Hold, HoldState, Identity, NodeDir, NodeDirOptions, cluster_key_is_beside, damaged_parts, disk_number, has_served,
-    node_key, read_topology, unencrypted_bytes, write_topology,
+    node_key, read_commands, read_topology, unencrypted_bytes, write_commands, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
 pub use record::{LogRecord, Lsn};

@@ -96,7 +96,7 @@ async fn batch(rest: &Rest, head: &Parts, message: &Bytes) -> Result<Response, P
 
 async fn begin(rest: &Rest, head: &Parts) -> Result<Execution, Problem> {
     let timeout = timeout_of(&head.headers)?;
-    Ok(Execution::new(rest.client(head).await?, &rest.budget, timeout))
+    Ok(Execution::new(rest.client(head).await?, (&rest.budget, head), timeout))
 }
 
 fn success(head: &Parts, space: Reservation, pieces: Vec<Bytes>) -> Response {

@@ -80,7 +80,8 @@ impl Listing {
     /// Fetches and encodes one page of keys. The page counts against the memory budget until it is sent.
     async fn page(&mut self, wanted: KeysWanted) -> Result<Bytes, Problem> {
         let until = self.until.unwrap_or_else(|| Instant::now() + REQUEST_TIMEOUT_DEFAULT);
-        let mut execution = Execution { client: self.client.clone(), space: self.rest.budget.reservation(), until };
+        let mut execution =
+            Execution { client: self.client.clone(), space: self.rest.budget.reservation(), until, origin: None };
         let encode = |Keys { keys, next, .. }| {
             let cursor = next.map(|next| next.to_string()).unwrap_or_default();
             (framing::encode(&KeysReply { keys, cursor }), next)

@@ -13,13 +13,14 @@ use crate::api::Problem;
 /// The metadata key that reports whether a failed write may still have taken effect. Its value is `no` or `perhaps`.
 const CHANGED: &str = "rondo-changed";
 /// The header with which a gRPC server overrides the retry backoff of its client. A negative value forbids a retry. The
-/// node sends only negative values, because it cannot choose a better backoff than the client does.
+/// node sends a delay only for a quota, because otherwise it cannot choose a better backoff than the client does.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
 impl Problem {
     pub(super) fn code(&self) -> Code {
         match self.status {
             _ if self.changed == Changed::Perhaps => Code::DeadlineExceeded,
+            _ if self.is_of_quota() => Code::ResourceExhausted,
             // A read lost its connection before its deadline. Report `Unavailable`, which tells clients that they can
             // retry.
             _ if self.kind == "connection_lost" => Code::Unavailable,
@@ -43,6 +44,9 @@ impl From<Problem> for Status {
         let (code, mut about) = (problem.code(), MetadataMap::new());
         let changed = if problem.changed == Changed::Perhaps { "perhaps" } else { "no" };
         about.insert(CHANGED, changed.parse().expect("it is ASCII"));
+        if let Some(delay) = problem.retry_after.filter(|_| problem.is_of_quota()) {
+            about.insert(PUSHBACK, (delay.as_millis() as u64).into());
+        }
         if code == Code::Unimplemented {
             about.insert("grpc-accept-encoding", "identity".parse().expect("it is ASCII"));
         }

@@ -58,7 +58,8 @@ pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming
     drop(bytes);
     let mut answer = BatchAnswer::new(steps.len(), b"{\"results\":[", keys::json_size);
     space.settle(answer.memory());
-    let mut execution = Execution { client: rest.client(head).await?, space, until };
+    let mut execution =
+        Execution { client: rest.client(head).await?, space, until, origin: head.extensions.get().cloned() };
     let (mut steps, mut separator) = (steps.into_iter().peekable(), "");
     while steps.peek().is_some() {
         let mut group = Group::default();

@@ -21,6 +21,7 @@ use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
 use super::tags::{Conditions, state_of, tag_of_json};
 use super::{list, watch};
+use crate::api::callers::RequestOrigin;
 use crate::api::execution::{Execution, raw_size};
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Incoming, Problem, Rest, other_method};
@@ -103,6 +104,7 @@ async fn write(
         }
     };
     let client = &rest.client(head).await?;
+    let _timer = head.extensions.get::<RequestOrigin>().map(|origin| origin.time([key]));
     let failed = |error: Error| Problem::of_write(&error);
     let (written, sum) = match (when.of_action(&action, client, keyspace, &head.headers), action) {
         (When::Is(Condition::Always), Action::Put(value)) => {
@@ -129,7 +131,7 @@ async fn get(
     parameters: &Parameters,
 ) -> Result<Response, Problem> {
     let (conditions, prefers_json) = (Conditions::read(&head.headers)?, prefers_json(&head.headers));
-    let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
+    let mut execution = Execution::new(rest.client(head).await?, (&rest.budget, head), parameters.timeout);
     let size_of = if prefers_json { json_size } else { size_unless_siblings };
     let found = execution.run_one(Operation::get_slice(key), &parameters.of_read(keyspace), size_of).await;
     let Outcome::Get(found) = found.map_err(|error| Problem::of_read(&error))? else {

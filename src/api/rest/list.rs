@@ -25,7 +25,7 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
             "`wait_ms` is only valid for one key; use /v1/watch/KEYSPACE to watch a prefix",
         ));
     }
-    let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
+    let mut execution = Execution::new(rest.client(head).await?, (&rest.budget, head), parameters.timeout);
     let encode = |page: Keys| {
         let keys: Vec<Value> = page.keys.iter().map(text_or_base64).collect();
         // The cursor is a string, because JavaScript cannot represent a 63-bit number.

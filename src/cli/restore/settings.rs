@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_client::Login;
 use rondo_client::blocking::Client;
-use rondo_protocol::access::{ALL_KEYSPACES, Access};
-use rondo_protocol::topology::ClusterSettings;
+use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS, Access};
+use rondo_protocol::topology::{ClusterSettings, Quotas};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
@@ -133,9 +133,20 @@ impl Destination {
     /// cluster's current CA to verify the node's TLS certificate.
     pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
         let Access { allows_anonymous, users, authorities } = &settings.saved.access;
-        let send = |access, is_last| {
-            send(&self.admin, &ClusterSettings { access, ..ClusterSettings::default() }, self.is_new, is_last)
+        let quotas = &settings.saved.quotas;
+        let send = |access: Access, is_last| {
+            // A user is restored together with its quota. That of clients without a login comes last.
+            let names =
+                access.users.iter().map(|user| &*user.name).chain((is_last && *allows_anonymous).then_some(ANONYMOUS));
+            let quotas =
+                Quotas { users: names.filter_map(|name| quotas.user(name)).cloned().collect(), keyspaces: Vec::new() };
+            send(&self.admin, &ClusterSettings { access, quotas, ..ClusterSettings::default() }, self.is_new, is_last)
         };
+        // The quotas of keyspaces come after the keys, which they could refuse.
+        for quota in quotas.keyspaces.iter().filter(|quota| settings.keyspace(&quota.name).is_ok()) {
+            let quotas = Quotas { users: Vec::new(), keyspaces: vec![quota.clone()] };
+            self::send(&self.admin, &ClusterSettings { quotas, ..ClusterSettings::default() }, self.is_new, false)?;
+        }
         let authorities = Access { authorities: authorities.clone(), ..Access::default() };
         // Restore the CA before the users where possible, that is, over a Unix socket. If the restore is interrupted
         // and run again, it skips the CA as soon as any backed-up user exists.

@@ -3,7 +3,7 @@
 use super::{counter, gauge, histogram};
 use crate::metrics::family::Family;
 use crate::metrics::family::Read::{Each, Node, Shard, Words};
-use crate::metrics::readings::{each_keyspace, latency_by_keyspace, latency_by_shard, refusals, requests};
+use crate::metrics::readings::{each_keyspace, latency_by_keyspace, latency_by_shard, refusals, requests, users};
 
 pub(super) const REQUESTS: &[Family] = &[
     counter(
@@ -15,6 +15,26 @@ pub(super) const REQUESTS: &[Family] = &[
         "rondo_refusals_total",
         "Requests that were refused or invalid, by reason",
         Each(&["shard", "reason"], refusals),
+    ),
+    counter(
+        "rondo_user_requests_total",
+        "Requests by user, including refused ones and the items of batches",
+        Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.requests)),
+    ),
+    counter(
+        "rondo_user_bytes_total",
+        "Bytes of keys and values in requests and replies, by user",
+        Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.bytes)),
+    ),
+    counter(
+        "rondo_user_refusals_total",
+        "Requests that were refused for any reason, by user",
+        Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.refused)),
+    ),
+    counter(
+        "rondo_user_over_quota_total",
+        "Requests that a quota or a suspension has refused, by user",
+        Each(&["shard", "user"], |scrape, samples| users(scrape, samples, |usage| usage.over_quota)),
     ),
     counter(
         "rondo_quorum_failures_total",

@@ -76,7 +76,10 @@ impl Cluster {
                 ClientWork::Request(request) => shard.handle_request(self.now, request, outputs),
                 ClientWork::Changes(_) => unreachable!("no key is watched"),
                 ClientWork::Topology { .. } => unreachable!("no topology is asked for"),
-                ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) | ClientWork::Script(_) => {
+                ClientWork::Keyspace(_)
+                | ClientWork::RedisLogin(_)
+                | ClientWork::Script(_)
+                | ClientWork::Inquiry(_) => {
                     unreachable!("the client speaks the binary protocol")
                 }
             }

@@ -47,7 +47,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 113] = [
+    pub const ALL: [Bug; 116] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -132,6 +132,9 @@ impl Bug {
         Bug::Protocol(ProtocolBug::NoShedding),
         Bug::Protocol(ProtocolBug::EqualShares),
         Bug::Protocol(ProtocolBug::NoFairShare),
+        Bug::Protocol(ProtocolBug::QuotaForEachNode),
+        Bug::Protocol(ProtocolBug::DemandNotRelayed),
+        Bug::Protocol(ProtocolBug::DemandOutlivesNode),
         Bug::Protocol(ProtocolBug::CursorTakenAtHedge),
         Bug::Protocol(ProtocolBug::CoverCountsWithoutOwnCopy),
         Bug::Protocol(ProtocolBug::CoverIgnoresLineage),
@@ -503,6 +506,8 @@ impl Bug {
             ProtocolBug::NoShedding => Some(Event::Overload),
             ProtocolBug::NoFairShare => Some(Event::Flood),
             ProtocolBug::EqualShares => Some(Event::WideFlood),
+            ProtocolBug::QuotaForEachNode | ProtocolBug::DemandOutlivesNode => Some(Event::QuotaRestart),
+            ProtocolBug::DemandNotRelayed => Some(Event::QuotaPartition),
             _ => None,
         }
     }

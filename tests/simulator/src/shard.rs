@@ -151,13 +151,14 @@ impl SimShard {
         limits: WalLimits,
     ) -> SimShard {
         let place = PeerShard { node: parts.actor.node, shard: parts.index };
-        let shards = parts.introduction.shards;
+        let (shards, now) = (parts.introduction.shards, parts.now);
         let (writer, housekeeper) = ShardLog::resume(disk.clone(), &parts.recovered, limits).split(disk.clone());
         let mut driver = rondo_driver::Shard::new(parts);
         driver.watch_appends();
         driver.take_shortcuts();
         let mut clients = Clients::new(place.shard, CONNECTIONS_MAX);
         clients.set_layout(driver.view().ring.bits(), shards);
+        clients.set_users(driver.view(), now);
         SimShard {
             place,
             driver,
@@ -289,8 +290,8 @@ impl SimShard {
                 }
                 ClientWork::Script(call) => output.scripts.push(*call),
                 ClientWork::Changes(_) => unreachable!("watchers have no connection"),
-                ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) => {
-                    unreachable!("no client here needs a database or a login")
+                ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) | ClientWork::Inquiry(_) => {
+                    unreachable!("no client here needs a database, a login or a list of clients")
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{CommandError, Flushed, KeyList, Request};
+use super::{CommandError, Flushed, InquiryTopic, KeyList, Request, inquiries};
 use crate::arguments::Arguments;
 use crate::commands::keys::key_of;
 use crate::decimal::integer;
@@ -38,6 +38,7 @@ pub enum ConnectionCommand {
     Asking,
     ConfigGet(Vec<Bytes>),
     Info(Vec<String>),
+    Inquire(InquiryTopic),
     /// Lists keys of the selected keyspace.
     List(KeyList),
     Flush(Flushed),
@@ -72,7 +73,6 @@ pub enum ClientCommand {
     GetName,
     Id,
     Info,
-    List,
     /// `CLIENT NO-EVICT` or `CLIENT NO-TOUCH`. Both are accepted without effect, because rondo has no eviction and
     /// therefore no LRU order.
     NoEffect,
@@ -194,7 +194,7 @@ pub(super) fn client(arguments: &Arguments, _: &Moment) -> Parsed {
         (b"GETNAME", 2) => ClientCommand::GetName,
         (b"ID", 2) => ClientCommand::Id,
         (b"INFO", 2) => ClientCommand::Info,
-        (b"LIST", _) => ClientCommand::List,
+        (b"LIST", _) => return inquiries::client_list(arguments),
         (b"NO-EVICT" | b"NO-TOUCH", 3) => ClientCommand::NoEffect,
         _ => return Err(CommandError::subcommand("CLIENT", &arguments[1])),
     };

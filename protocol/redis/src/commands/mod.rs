@@ -3,6 +3,7 @@
 mod connection;
 mod error;
 mod hashes;
+mod inquiries;
 mod keys;
 mod lists;
 mod options;
@@ -21,9 +22,10 @@ use crate::reply::{Protocol, Reply};
 pub(crate) use connection::ClientCommand;
 pub use connection::{ConnectionCommand, Hello, RedisCredentials};
 pub use error::CommandError;
+pub use inquiries::{InquiryTopic, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS};
 pub use lists::{Flushed, KeyList, ListReply};
 pub(crate) use scripts::parse_in_script;
-pub(crate) use table::{COMMANDS, CommandInfo, CommandKind, find};
+pub(crate) use table::{COMMANDS, CommandInfo, CommandKind, find, index_of};
 
 /// A valid command.
 #[derive(Clone, PartialEq, Debug)]

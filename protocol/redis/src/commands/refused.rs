@@ -162,7 +162,6 @@ const LACKING: &[(&str, &[&str])] = &[
             "save",
             "shutdown",
             "slaveof",
-            "slowlog",
         ],
     ),
 ];

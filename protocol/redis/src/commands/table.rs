@@ -1,6 +1,6 @@
 //! The table of all commands.
 
-use super::{CommandError, Request, connection, hashes, keys, lists, scripts};
+use super::{CommandError, Request, connection, hashes, inquiries, keys, lists, scripts};
 use crate::arguments::Arguments;
 use crate::expiry::Moment;
 
@@ -52,13 +52,17 @@ const fn number_of(name: &[u8]) -> u128 {
 
 /// Looks up a command by name, ignoring case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static CommandInfo> {
+    Some(&COMMANDS[index_of(name)?])
+}
+
+/// The index in [`COMMANDS`] of the command `name`, ignoring case.
+pub(crate) fn index_of(name: &[u8]) -> Option<usize> {
     // Reject a name that ends with a zero byte. `number_of` pads names with zeros, so `GET\0` would match `GET`.
     if NAME_BYTES_MAX < name.len() || name.last() == Some(&0) {
         return None;
     }
     let number = number_of(name);
-    let place = COMMANDS.binary_search_by_key(&number, |info| info.number).ok()?;
-    Some(&COMMANDS[place])
+    COMMANDS.binary_search_by_key(&number, |info| info.number).ok()
 }
 
 const NO_KEYS: (i32, i32, i32) = (0, 0, 0);
@@ -84,7 +88,7 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "append" 3 Write ONE_KEY, keys::append, "Appends to a string, or creates it.";
     "asking" 1 Connection NO_KEYS, connection::simple, "Does nothing: each node takes any key.";
     "auth" -2 Connection NO_KEYS, connection::auth, "Logs in.";
-    "client" -2 Connection NO_KEYS, connection::client, "Names and describes this connection.";
+    "client" -2 Connection NO_KEYS, connection::client, "Names this connection, and lists those of the node.";
     "cluster" -2 Connection NO_KEYS, connection::cluster, "Tells which node has which hash slots.";
     "command" -1 Connection NO_KEYS, connection::command, "Describes the commands.";
     "config" -2 Connection NO_KEYS, connection::config, "Returns settings.";
@@ -162,6 +166,7 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "setex" 4 Write ONE_KEY, keys::set_expiring, "Sets a string with a time to live in seconds.";
     "setnx" 3 Write ONE_KEY, keys::set_absent, "Sets a string if the key does not exist.";
     "setrange" 4 Write ONE_KEY, keys::set_range, "Overwrites a part of a string.";
+    "slowlog" -2 Connection NO_KEYS, inquiries::slowlog, "Returns the slowest recent requests of the node.";
     "strlen" 2 Read ONE_KEY, keys::length, "The length of a string.";
     "subscribe" -2 Connection NO_KEYS, connection::subscribe, "Waits for events of a Sentinel; there are none.";
     "substr" 4 Read ONE_KEY, keys::get_range, "Returns a part of a string.";

@@ -3,8 +3,8 @@
 use super::RespSession;
 use crate::commands::{ClientCommand, CommandError, Hello};
 use crate::expiry::Moment;
-use crate::facts::NodeFacts;
-use crate::info::{self, REDIS_VERSION};
+use crate::facts::{ClientFacts, NodeFacts};
+use crate::info::REDIS_VERSION;
 use crate::limits::CLIENT_NAME_BYTES_MAX;
 use crate::reply::{Protocol, Reply};
 
@@ -32,6 +32,24 @@ impl RespSession {
         reply.array(0);
     }
 
+    /// The name that the client has given itself, or else that of its library.
+    pub fn client_name(&self) -> &[u8] {
+        if self.names[0].is_empty() { &self.names[1] } else { &self.names[0] }
+    }
+
+    /// The line that describes this connection in `CLIENT INFO` and `CLIENT LIST`. `now` is Unix time in milliseconds.
+    pub fn describe(&self, now: u64) -> String {
+        let ClientFacts { id, from, to, since } = self.facts;
+        let [name, library, version] = self.names.each_ref().map(|name| String::from_utf8_lossy(name));
+        let (age, [channels, patterns]) = (now.saturating_sub(since) / 1000, self.subscriptions.counts());
+        let database = self.keyspace.strip_prefix("db").unwrap_or(&self.keyspace);
+        let (user, protocol) = (self.user.as_deref().unwrap_or("default"), self.protocol.number());
+        format!(
+            "id={id} addr={from} laddr={to} fd=-1 name={name} age={age} idle=0 flags=N db={database} sub={channels} \
+             psub={patterns} multi=-1 cmd=client user={user} lib-name={library} lib-ver={version} resp={protocol}"
+        )
+    }
+
     pub(super) fn client(
         &mut self,
         command: ClientCommand,
@@ -39,12 +57,6 @@ impl RespSession {
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
         let mut reply = Reply::new(out, self.protocol);
-        let line = |session: &RespSession| {
-            let names = [0, 1, 2].map(|index: usize| &session.names[index][..]);
-            let database = session.keyspace.strip_prefix("db").unwrap_or(&session.keyspace);
-            let subscriptions = session.subscriptions.counts();
-            info::client(&session.facts, moment.now, names, (database, subscriptions), session.protocol.number()) + "\n"
-        };
         match command {
             ClientCommand::SetName(name) => {
                 check_name(&name)?;
@@ -67,7 +79,7 @@ impl RespSession {
             ClientCommand::GetName if self.names[0].is_empty() => reply.null(),
             ClientCommand::GetName => reply.bulk(&self.names[0]),
             ClientCommand::Id => reply.integer(self.facts.id),
-            ClientCommand::Info | ClientCommand::List => reply.text(&line(self)),
+            ClientCommand::Info => reply.text(&(self.describe(moment.now) + "\n")),
             ClientCommand::NoEffect => reply.ok(),
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Transaction;
-use crate::commands::{Flushed, Hello, KeyList, KeyRequest, RedisCredentials};
+use crate::commands::{Flushed, Hello, InquiryTopic, KeyList, KeyRequest, RedisCredentials};
 use crate::script::ScriptTask;
 
 /// One parsed command of a single-key `MULTI` transaction.
@@ -38,6 +38,8 @@ pub enum Step {
     /// `RESET` returned the session to its initial state, in which the client is not logged in.
     Reset,
     List(KeyList),
+    /// Ask all shards of the node, and reply with what they know.
+    Inquire(InquiryTopic),
     /// Delete all keys of these databases, and reply `OK`. Later commands must not start until that is done.
     Flush(Flushed),
     /// Pass this request to the script interpreter, and reply with the result.
@@ -66,7 +68,9 @@ impl Step {
             Step::Execute(transaction) => transaction.size(),
             Step::Watch(keys) => keys.iter().map(Bytes::len).sum(),
             Step::Script(task) => task.size(),
-            Step::Replied
+            Step::Inquire(InquiryTopic::Clients { ids: Some(ids) }) => size_of_val(&ids[..]),
+            Step::Inquire(_)
+            | Step::Replied
             | Step::Quit
             | Step::Select(_)
             | Step::Login(..)

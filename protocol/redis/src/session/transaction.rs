@@ -163,7 +163,10 @@ impl Transaction {
                 return Err(CommandError::aborting(text));
             }
             ConnectionCommand::Flush(flushed) if !rules.may_flush => return Err(flushed.refusal()),
-            ConnectionCommand::Flush(_) | ConnectionCommand::List(_) | ConnectionCommand::Cluster(_) => {
+            ConnectionCommand::Flush(_)
+            | ConnectionCommand::List(_)
+            | ConnectionCommand::Cluster(_)
+            | ConnectionCommand::Inquire(_) => {
                 self.scope = TransactionScope::SeveralKeys;
             }
             ConnectionCommand::Script(task) => {

@@ -66,6 +66,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Gossip { gossip } => {
             size_of_val(&gossip.versions[..]) + size_of_val(&gossip.news[..]) + size_of_val(&gossip.wanted[..])
         }
+        PeerMessage::Quotas { report } => size_of_val(&report.users[..]) + size_of_val(&report.keyspaces[..]),
         PeerMessage::Agree { word } => word.payload_bytes(),
         PeerMessage::Call { body, .. } | PeerMessage::Called { body, .. } => body.len(),
         PeerMessage::Fetched { .. }

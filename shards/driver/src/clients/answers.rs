@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use ahash::AHashMap;
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 
 use super::calls::RequestKind;
@@ -18,7 +19,8 @@ use crate::histogram::Histogram;
 pub enum AnswerOutcome {
     /// The request succeeded: the key was found, not found, or stored.
     Done,
-    /// The request had no effect and is invalid: for example, its key is too long or its keyspace unknown.
+    /// The request had no effect and is invalid: for example, its key is too long, its keyspace unknown,
+    /// or a quota has refused it.
     Invalid,
     /// The request had no effect because of the cluster's state. A retry may succeed.
     Refused,
@@ -42,6 +44,7 @@ impl AnswerOutcome {
             | DataReply::Watched { .. }
             | DataReply::Keys { .. } => AnswerOutcome::Done,
             DataReply::PeerTooOld { .. } => AnswerOutcome::Refused,
+            DataReply::Refused { .. } if QuotaRefusal::in_reply(reply).is_some() => AnswerOutcome::Invalid,
             DataReply::Refused { refusal, .. } if refusal.is_retryable() => AnswerOutcome::Refused,
             DataReply::Refused { .. } => AnswerOutcome::Invalid,
             DataReply::Unknown { .. } => AnswerOutcome::Unknown,
@@ -124,6 +127,13 @@ impl ReplyCounters {
         self.keyspaces[usize::from(keyspace.0)].latency[kind as usize].record_many(time, count);
     }
 
+    /// The latencies of all keyspaces and kinds of request.
+    pub(super) fn latency(&self) -> Histogram {
+        let mut all = Histogram::default();
+        self.keyspaces.iter().flat_map(|keyspace| &keyspace.latency).for_each(|latency| all.add(latency));
+        all
+    }
+
     /// Counts gets that have found a value.
     pub(super) fn count_found(&mut self, keyspace: KeyspacePlace, count: u32) {
         let gets = &mut self.keyspaces[usize::from(keyspace.0)].requests[RequestKind::Get as usize];
@@ -136,7 +146,7 @@ impl ReplyCounters {
         let outcome = AnswerOutcome::of(reply);
         answers.requests[asked as usize][outcome as usize] += 1;
         answers.quorum_failures += u64::from(outcome == AnswerOutcome::Unknown);
-        if let DataReply::Refused { refusal, .. } = reply {
+        if let (DataReply::Refused { refusal, .. }, None) = (reply, QuotaRefusal::in_reply(reply)) {
             answers.quorum_failures += u64::from(*refusal == Refusal::NotEnoughReplicas);
             self.count_refusal(*refusal);
         }

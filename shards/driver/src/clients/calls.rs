@@ -7,7 +7,7 @@ use rondo_protocol::key_list::KeyQuery;
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX};
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
-use rondo_protocol::ring::Token;
+use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::wire::BatchKind;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
@@ -75,6 +75,10 @@ pub(super) struct Call {
     pub(super) keyspace: KeyspacePlace,
     /// The token (ring position) of the first key in this client frame.
     pub(super) token: Token,
+    /// The first key of the frame that was admitted. `None` if a quota has refused all.
+    pub(super) key: Option<ObjectKey>,
+    /// Bytes of the keys and values in the frame and in its answers.
+    pub(super) moved_bytes: usize,
     /// The timestamps of the processing stages of this frame's most recently answered request.
     pub(super) timings: RequestTimings,
     /// The number of bytes that this client frame keeps in memory until it is answered.
@@ -114,8 +118,43 @@ impl Call {
         arrived: Instant,
     ) -> Call {
         let (timings, kept) = (RequestTimings::at_once(arrived), Vec::new());
-        let (kind, batch, query) = (asked, None, None);
-        Call { client, request_id, arrived, kind, asked, keyspace, token, timings, bytes, batch, query, kept }
+        let (kind, batch, query, key, moved_bytes) = (asked, None, None, None, 0);
+        Call {
+            client,
+            request_id,
+            arrived,
+            kind,
+            asked,
+            keyspace,
+            token,
+            key,
+            moved_bytes,
+            timings,
+            bytes,
+            batch,
+            query,
+            kept,
+        }
+    }
+
+    /// Records that request number `item` of the frame was admitted.
+    #[inline]
+    pub(super) fn note_request(&mut self, item: u16, key: &ObjectKey, bytes: usize) {
+        self.moved_bytes += bytes;
+        self.key.get_or_insert_with(|| key.clone());
+        if let (Some(batch), RequestKind::Get) = (&mut self.batch, self.asked) {
+            batch.keys.resize(item.into(), None);
+            batch.keys.push(Some(key.clone()));
+        }
+    }
+
+    /// The key of request number `item`, if it is a single request or a get.
+    #[inline]
+    pub(super) fn key_of(&self, item: u16) -> Option<&ObjectKey> {
+        match &self.batch {
+            Some(batch) => batch.keys.get(usize::from(item))?.as_ref(),
+            None => self.key.as_ref(),
+        }
     }
 }
 
@@ -123,13 +162,15 @@ impl Call {
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     replies: Vec<Option<DataReply>>,
+    /// The keys of the gets that have started.
+    keys: Vec<Option<ObjectKey>>,
     missing: usize,
     found_bytes: usize,
 }
 
 impl Batch {
     pub(super) fn new(items: usize) -> Batch {
-        Batch { replies: (0..items).map(|_| None).collect(), missing: items, found_bytes: 0 }
+        Batch { replies: (0..items).map(|_| None).collect(), keys: Vec::new(), missing: items, found_bytes: 0 }
     }
 
     /// Stores the answer to one batch item, and returns how many bytes of memory the answer takes. An answer that would

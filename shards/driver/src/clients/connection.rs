@@ -8,6 +8,7 @@
 //! until those commands have run.
 
 use core::time::Duration;
+use std::sync::Arc;
 use std::vec::IntoIter;
 
 use bytes::BytesMut;
@@ -19,9 +20,12 @@ use rondo_protocol::wire::HEADER_BYTES;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::DataRequest;
 
+use super::accounts::AccountIndex;
 use super::codec::{Codec, Wish};
 use super::fair_share::ShareUse;
+use super::label::ClientLabel;
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
+use super::usage::Meter;
 use crate::outgoing::Outgoing;
 
 /// The event that a client connection needs before it can make progress.
@@ -45,6 +49,9 @@ pub(super) struct Connection {
     pub(super) codec: Codec,
     /// The user on whose behalf the requests are made.
     pub(super) principal: Principal,
+    pub(super) account: AccountIndex,
+    pub(super) label: Arc<ClientLabel>,
+    pub(super) meter: Meter,
     /// Received bytes that are not processed yet.
     pub(super) incoming: BytesMut,
     pub(super) outgoing: Outgoing,
@@ -110,10 +117,15 @@ pub(super) enum ConnectionStage {
 }
 
 impl Connection {
-    pub(super) fn new(codec: Codec, principal: Principal, now: Instant) -> Connection {
+    /// Creates a connection without a login.
+    pub(super) fn new(codec: Codec, label: ClientLabel) -> Connection {
+        let now = label.since;
         Connection {
             codec,
-            principal,
+            principal: Principal::Anonymous,
+            account: AccountIndex::default(),
+            label: Arc::new(label),
+            meter: Meter::default(),
             incoming: BytesMut::new(),
             outgoing: Outgoing::default(),
             rest: None,
@@ -147,6 +159,11 @@ impl Connection {
     #[inline]
     pub(super) fn is_detached(&self) -> bool {
         matches!(self.stage, ConnectionStage::Ending { .. } | ConnectionStage::Gone)
+    }
+
+    /// True if operators see this connection: it is open, and was not refused.
+    pub(super) fn is_client(&self) -> bool {
+        !self.is_detached()
     }
 
     /// True if this is a Redis connection with commands that are received but not yet answered.

@@ -1,11 +1,13 @@
 //! The buffers, limits and unanswered requests of all client connections of a shard, for both protocols.
 
+use core::net::SocketAddr;
 use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::BytesMut;
-use rondo_protocol::access::Principal;
+use rondo_protocol::hot_keys::HotKeys;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
@@ -14,13 +16,16 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, GetFrame, ServerHello};
 
+use super::accounts::{AccountIndex, Accounts};
+use super::activity::Activity;
 use super::answers::{KeyspacePlace, ReplyCounters};
 use super::binary::{BinaryGets, next_command};
 use super::calls::{Call, RequestKind};
 use super::codec::Codec;
 use super::connection::{Connection, ConnectionStage};
 use super::fair_share::FairShare;
-use super::limits::TURN_REQUESTS_MAX;
+use super::label::{ClientLabel, ClientProtocol};
+use super::limits::{CLOSED_LABELS_KEPT, TURN_REQUESTS_MAX};
 use super::lone_gets::LoneGets;
 use super::lookahead::Lookahead;
 use super::retry::Repeated;
@@ -33,7 +38,7 @@ pub(super) struct Connections {
     pub(super) shard: ShardIndex,
     /// The ring's virtual node bits and this node's shard count, which together map a token to its shard.
     pub(super) layout: (VNodeBits, NonZeroU16),
-    connections_max: usize,
+    pub(super) connections_max: usize,
     pub(super) all: Slab<Connection>,
     pub(super) calls: Slab<Call>,
     pub(super) repeated: Vec<Repeated>,
@@ -64,9 +69,16 @@ pub(super) struct Connections {
     pub(super) request_bytes: usize,
     pub(super) turn: TurnProgress,
     pub(super) fair_share: FairShare,
-    /// Threshold for slow requests: those that take at least this long are recorded in `slow`.
+    pub(super) accounts: Accounts,
+    /// Bytes of requests and replies, by key.
+    pub(super) hot_bytes: HotKeys,
+    pub(super) activity: Activity,
+    /// The time from which a request counts as over the threshold for the log.
     pub(super) slow_after: Duration,
+    /// The slowest requests of the current second.
     pub(super) slow: SlowRequests,
+    /// The latest connections that were closed with requests in progress.
+    pub(super) closed: VecDeque<(Ticket, Arc<ClientLabel>, AccountIndex)>,
     pub(super) counters: ClientCounters,
 }
 
@@ -112,6 +124,10 @@ impl Connections {
             fair_share: FairShare::default(),
             slow_after: Duration::MAX,
             slow: SlowRequests::default(),
+            closed: VecDeque::new(),
+            accounts: Accounts::default(),
+            hot_bytes: HotKeys::of_bytes(0x9e37_79b9_7f4a_7c15 ^ u64::from(shard.0) << 1),
+            activity: Activity::default(),
             counters: ClientCounters::default(),
         }
     }
@@ -124,6 +140,18 @@ impl Connections {
         is_admitted
     }
 
+    /// The label of the connection that was admitted last.
+    pub(super) fn label(
+        &self,
+        protocol: ClientProtocol,
+        from: Option<SocketAddr>,
+        name: &str,
+        now: Instant,
+    ) -> ClientLabel {
+        let id = self.counters.opened << 16 | u64::from(self.shard.0);
+        ClientLabel { id, protocol, from, name: name.into(), since: now }
+    }
+
     pub(super) fn open_binary(&mut self, greeting: &ClientGreeting, hello: &ServerHello, now: Instant) -> Ticket {
         let ClientGreeting { request_id, version, principal, .. } = *greeting;
         if !self.admit() {
@@ -134,7 +162,9 @@ impl Connections {
             let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: true, message };
             return self.refuse(now, |out| error.encode(request_id, out));
         }
-        let client = self.all.insert(Connection::new(Codec::Binary { version }, principal, now));
+        let label = self.label(greeting.protocol, greeting.from, &greeting.client_name, now);
+        let client = self.all.insert(Connection::new(Codec::Binary { version }, label));
+        self.set_principal(client, principal);
         self.send(client, now, |out| hello.encode(request_id, out));
         client
     }
@@ -142,7 +172,7 @@ impl Connections {
     /// Rejects a new connection: registers it only to send one final message, after which it is closed.
     pub(super) fn refuse(&mut self, now: Instant, encode: impl FnOnce(&mut Vec<u8>)) -> Ticket {
         let codec = Codec::Binary { version: PROTOCOL_VERSION_MIN };
-        let client = self.all.insert(Connection::new(codec, Principal::Anonymous, now));
+        let client = self.all.insert(Connection::new(codec, self.label(ClientProtocol::Binary, None, "", now)));
         self.send_last(client, now, encode);
         client
     }
@@ -216,6 +246,10 @@ impl Connections {
     pub(super) fn remove(&mut self, client: Ticket) {
         let Some(connection) = self.all.remove(client) else { return };
         self.buffered -= connection.buffered;
+        if connection.in_flight != 0 {
+            self.closed.truncate(CLOSED_LABELS_KEPT - 1);
+            self.closed.push_front((client, connection.label, connection.account));
+        }
         // If a batch was only partly started, its remaining items will never run. Remove its entry in `calls`, which
         // could never complete.
         let unfinished = connection.rest.and_then(|rest| self.calls.remove(rest.call));

@@ -79,7 +79,11 @@ impl Connections {
         let mut incoming = core::mem::take(&mut connection.incoming);
         let (principal, had_replies) = (connection.principal, !connection.outgoing.is_empty());
         let (mut gets, mut keys) = ([None; FETCHED_TOGETHER_MAX], core::mem::take(&mut self.routed_keys));
-        let count_max = self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun);
+        let mut count_max = self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun);
+        if self.accounts.has_quotas() {
+            // The ordinary path refuses the gets beyond a quota.
+            count_max = count_max.min(self.accounts.get_mut(connection.account).allowance(now.instant).unwrap_or(0));
+        }
         let count = codec.decode(&incoming, &mut keys, &mut gets[..count_max]);
         if 1 < count {
             let mut tokens = [Token::default(); FETCHED_TOGETHER_MAX];
@@ -87,6 +91,7 @@ impl Connections {
             own.prefetch(&tokens[..count]);
         }
         let (mut taken, mut taken_bytes, mut answered, mut encoded) = (0, 0, 0, 0);
+        let (mut charged, mut charged_bytes) = (0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());
         let (admission, mut awaits_other_shard, mut is_cut) = (self.admission(), false, false);
         for get in gets[..count].iter().flatten() {
@@ -127,8 +132,12 @@ impl Connections {
             let before = connection.outgoing.len();
             codec.reply(get.request_id, answer, connection.outgoing.end());
             encoded += connection.outgoing.len() - before;
+            let bytes = get.key.routed().len() + found_bytes(&answer.reply);
+            self.hot_bytes.count_bytes(get.key, bytes, now.instant);
+            charged_bytes += bytes;
             if get.key.keyspace() != keyspace {
                 self.note_gets(place, answered, now);
+                charged += answered;
                 (keyspace, place, answered) = (get.key.keyspace(), self.answers.place_of(get.key.keyspace()), 0);
             }
             answered += 1;
@@ -141,6 +150,7 @@ impl Connections {
         incoming.advance(taken_bytes);
         let Some(connection) = self.all.get_mut(client) else { return taken };
         connection.incoming = incoming;
+        connection.charge(&mut self.accounts, (charged + answered).into(), charged_bytes as u64);
         if encoded != 0 {
             self.unflushed += encoded;
             if awaits_other_shard && !had_replies {

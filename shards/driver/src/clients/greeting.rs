@@ -1,9 +1,13 @@
 //! Handles a client's first frame (`HELLO`), which determines the connection's protocol version and shard.
 
+use core::net::SocketAddr;
+
 use rondo_protocol::access::{Access, Entrance, Principal};
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::wire::hello::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use rondo_protocol::wire::hello::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REST_CLIENT_NAME};
 use rondo_protocol::wire::{ClientHello, ClientMessage, Decoded, ErrorCode, ErrorReply, Frame, decode_client};
+
+use super::label::ClientProtocol;
 
 /// A client's `HELLO` that was accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,6 +21,9 @@ pub struct ClientGreeting {
     pub principal: Principal,
     /// The name that the client gives itself.
     pub client_name: String,
+    pub protocol: ClientProtocol,
+    /// The address of the client, which the caller fills in.
+    pub from: Option<SocketAddr>,
 }
 
 /// Decodes and checks a client's first frame, which must be `HELLO`, and authenticates the client. `entrance` describes
@@ -41,7 +48,12 @@ pub fn greet(
                         version,
                         wanted_shard: hello.wanted_shard,
                         principal,
+                        protocol: match entrance.is_local && hello.client_name == REST_CLIENT_NAME {
+                            true => ClientProtocol::Http,
+                            false => ClientProtocol::Binary,
+                        },
                         client_name: hello.client_name,
+                        from: None,
                     }),
                     Err(error) => refuse(ErrorCode::Authentication, error.to_string()),
                 }

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use rondo_protocol::limits::{
     BATCH_ITEMS_MAX, CONNECTION_IN_FLIGHT_MAX, FRAME_BODY_BYTES_MAX, REGISTER_CLIENTS_MAX, REQUEST_TIMEOUT_DEFAULT,
-    REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX,
+    REQUEST_TIMEOUT_MAX, USERS_MAX, VALUE_BYTES_MAX,
 };
 
 use crate::outgoing::KEPT_BYTES_MAX;
@@ -30,8 +30,27 @@ pub const WRITES_BYTES_MAX: usize = REQUESTS_BYTES_MAX / 4 * 3;
 /// Maximum number of keyspaces that have their own request counters, which add about 150 metric series each. At startup
 /// the first keyspaces in name order are chosen. All other keyspaces share one set of counters.
 pub const KEYSPACES_COUNTED_MAX: usize = 32;
-/// Number of slowest requests kept for each report; further slow requests are only counted.
+/// Number of slowest requests that a shard keeps of each second.
 pub const SLOW_REQUESTS_KEPT: usize = 5;
+/// The bytes that are kept of a slow request's key.
+pub const SLOW_KEY_BYTES_MAX: usize = 128;
+/// The number of closed connections with unanswered requests that a shard can still name as their senders.
+pub const CLOSED_LABELS_KEPT: usize = 64;
+/// The seconds whose slowest requests and busiest users are kept: long enough for an alert to fire and be read.
+pub const SECONDS_KEPT: usize = 900;
+/// The number of users that are kept of each second.
+pub const USERS_OF_SECOND_MAX: usize = 4;
+/// Upper bound of the memory of all kept seconds and of the accounts, in bytes. A second with the longest keys and
+/// names takes 4 KiB, and the sketch of bytes by key 560 KB.
+const ACTIVITY_BYTES_MAX: usize = 5 * 1024 * 1024;
+/// Maximum number of accounts of a shard. Beyond it, a new user takes the account of a removed one.
+pub const ACCOUNTS_MAX: usize = USERS_MAX + 1;
+/// Maximum number of users that have their own metric series on a shard, in the order in which they first connected.
+pub const USERS_COUNTED_MAX: usize = 64;
+/// Maximum number of connections that a shard lists for an operator.
+pub const CONNECTIONS_LISTED_MAX: usize = 100;
+/// Maximum size of the reply to `CLIENT LIST`, in bytes: about 5,000 connections.
+pub const CLIENT_LIST_BYTES_MAX: usize = CONNECTION_BYTES_MAX;
 /// Maximum number of frames and batch items that a connection may start before the event loop moves on to other
 /// connections. This many small gets take less than a millisecond.
 pub const TURN_REQUESTS_MAX: usize = 256;
@@ -133,8 +152,11 @@ pub const PIPELINE_REFUSED_AFTER: Duration = Duration::from_secs(2);
 pub const SPARE_BUFFERS_MAX: usize = 32;
 /// Upper bound of the memory for all clients of one shard, in bytes. It excludes the fixed cost of each connection,
 /// [`CONNECTION_BYTES_IDLE`].
-pub const CLIENTS_BYTES_MAX: usize =
-    BUFFERED_BYTES_MAX + REQUESTS_BYTES_MAX + FRAME_BODY_BYTES_MAX + SPARE_BUFFERS_MAX * KEPT_BYTES_MAX;
+pub const CLIENTS_BYTES_MAX: usize = BUFFERED_BYTES_MAX
+    + REQUESTS_BYTES_MAX
+    + FRAME_BODY_BYTES_MAX
+    + SPARE_BUFFERS_MAX * KEPT_BYTES_MAX
+    + ACTIVITY_BYTES_MAX;
 /// The memory that an idle client connection uses, in bytes: its connection state, its socket and its task.
 pub const CONNECTION_BYTES_IDLE: usize = 2 * 1024;
 

@@ -18,6 +18,9 @@
 //! [`Clients`] only dispatches. `Connections` holds the buffers, limits and calls of all connections, and serves the
 //! binary protocol. `RedisFront` holds the state of Redis clients, and borrows the connections.
 
+mod accounting;
+mod accounts;
+mod activity;
 mod answers;
 mod backpressure;
 mod binary;
@@ -29,6 +32,8 @@ mod fair_share;
 mod gets;
 mod greeting;
 mod held_replies;
+mod label;
+mod limiter;
 pub mod limits;
 mod lone_gets;
 mod lookahead;
@@ -38,10 +43,12 @@ mod retry;
 mod slow;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod watch;
 
 use core::num::NonZeroU16;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use rondo_protocol::ClientRequest;
@@ -51,12 +58,16 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::{Origin, Ticket};
-use rondo_protocol::view::Keyspace;
+use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_protocol::watch::{ChangesOutcome, ChangesRequest};
+use rondo_protocol::wire::quota::QuotaDemand;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
 use rondo_redis::{Hello, RedisCredentials};
 
+use crate::limits::QUOTA_INTERVAL;
+use crate::quotas::QuotaShares;
+pub use activity::{ClientCensus, ClientSecond, ListedConnection};
 pub use answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
 use binary::Reply;
 pub use calls::{Destination, RequestKind};
@@ -65,18 +76,21 @@ use connection::{Connection, ConnectionStage};
 use connections::{Answered, Connections};
 pub use gets::{LocalReads, OwnAnswer};
 pub use greeting::{ClientGreeting, greet};
+pub use label::{ClientLabel, ClientProtocol};
 use redis::RedisFront;
 pub(crate) use redis::database_keyspace;
-pub use redis::{RedisGreeting, RefusedLogin, ScriptCall};
+pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall};
 pub use requests::busy;
-pub use rondo_redis::{ClusterNodes, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
+pub use rondo_redis::{ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
 pub use slow::{SlowRequest, SlowRequests};
+pub use usage::{Meter, Usage, UsageRate};
 
 /// The connections that have completed the handshake, and their requests in progress.
 #[derive(Debug)]
 pub struct Clients {
     connections: Connections,
     redis: RedisFront,
+    demand_taken_at: Instant,
 }
 
 /// A client request that the connection layer cannot answer itself. The layer's caller must carry it out.
@@ -95,6 +109,9 @@ pub enum ClientWork {
     RedisLogin(Box<RedisLogin>),
     /// A script for the interpreter to run. Answered with [`Clients::answer_script`].
     Script(Box<ScriptCall>),
+    /// A question for all shards of the node, which each answer with [`Clients::inform`]. Answered with
+    /// [`Clients::answer_inquiry`].
+    Inquiry(Box<Inquiry>),
 }
 
 /// A Redis client's user name and password, plus the other `HELLO` arguments if it logs in with that command.
@@ -119,7 +136,8 @@ impl Clients {
     /// Creates an empty set of connections for `shard`. Each request is tagged with this shard index, so that its
     /// answer can be routed back.
     pub fn new(shard: ShardIndex, connections_max: usize) -> Clients {
-        Clients { connections: Connections::new(shard, connections_max), redis: RedisFront::default() }
+        let connections = Connections::new(shard, connections_max);
+        Clients { connections, redis: RedisFront::default(), demand_taken_at: Instant::default() }
     }
 
     /// Registers a client that has sent a valid `HELLO`, and replies to it.
@@ -195,6 +213,16 @@ impl Clients {
     /// On `None`, the caller must stop serving this connection. [`Clients::next`] then returns what the connection is
     /// waiting for.
     pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
+        loop {
+            let work = self.next_work(client, now, own);
+            let Some(ClientWork::Request(request)) = &work else { return work };
+            let Err(refusal) = self.connections.admit_request(request, now.instant) else { return work };
+            self.answer(request.origin, refusal.reply(), RequestTimings::at_once(now.instant), now.instant);
+        }
+    }
+
+    #[inline]
+    fn next_work(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         let Some(mut redis) = self.redis.client(&mut self.connections, client, now.instant) else {
             let asked = self.connections.next_binary(client, now, own);
             if asked.is_none() {
@@ -409,8 +437,19 @@ impl Clients {
         self.redis.keyspaces_arrived(&mut self.connections, now);
     }
 
-    /// Ends the connections whose principal is no longer valid in `access`.
-    pub fn set_users(&mut self, access: &Access, now: Instant) {
+    /// Applies the users and quotas of `view`, and ends the connections whose principal is not valid in it. Call it
+    /// after [`Clients::set_layout`].
+    pub fn set_users(&mut self, view: &ClusterView, now: Instant) {
+        let Connections { accounts, all, layout, .. } = &mut self.connections;
+        let (access, shards) = (&view.access, view.ring.nodes().len() * usize::from(layout.1.get()));
+        let has_new_users = *accounts.access() != **access;
+        accounts.set_rules(access, (&view.quotas, shards), now);
+        // A user may have logged in at the first shard before this shard knew the user.
+        for (_, connection) in
+            all.iter_mut().filter(|(_, connection)| has_new_users && access.knows(connection.principal))
+        {
+            connection.account = accounts.index_of(connection.principal);
+        }
         let is_gone = |connection: &Connection| {
             !connection.codec.demand().is_some_and(|demand| demand.needs_login) && !access.knows(connection.principal)
         };
@@ -424,10 +463,29 @@ impl Clients {
         }
     }
 
-    /// Sets the slow-request threshold: requests that take at least `after` are recorded for [`Clients::take_slow`]. By
-    /// default none are recorded.
-    pub fn note_slow(&mut self, after: Duration) {
+    /// Sets the time from which a request counts in [`SlowRequests::over_threshold`]. By default none does.
+    pub fn set_slow_after(&mut self, after: Duration) {
         self.connections.slow_after = after;
+    }
+
+    /// Sets the limit for new connections. Open ones stay open.
+    pub fn set_connections_max(&mut self, connections_max: usize) {
+        self.connections.connections_max = connections_max;
+    }
+
+    /// Measures the demand of the users with quotas, for [`Shard::quota_use`](crate::Shard::quota_use). Call it on each
+    /// tick. Returns `None` if there are no quotas, or no report is due.
+    pub fn take_demand(&mut self, now: Instant) -> Option<BTreeMap<u64, QuotaDemand>> {
+        let is_due = self.connections.accounts.has_quotas() && QUOTA_INTERVAL <= now - self.demand_taken_at;
+        is_due.then(|| {
+            self.demand_taken_at = now;
+            self.connections.accounts.take_demand(now)
+        })
+    }
+
+    /// Applies the answer of [`Shard::share_quotas`](crate::Shard::share_quotas).
+    pub fn set_shares(&mut self, shares: QuotaShares, now: Instant) {
+        self.connections.accounts.set_shares(shares, now);
     }
 }
 
@@ -460,8 +518,7 @@ impl Clients {
         &self.connections.answers
     }
 
-    /// Returns the slow requests since the last call.
-    pub fn take_slow(&mut self) -> SlowRequests {
-        core::mem::take(&mut self.connections.slow)
+    pub fn command_stats(&self) -> &CommandStats {
+        self.redis.command_stats()
     }
 }

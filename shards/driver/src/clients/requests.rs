@@ -1,11 +1,14 @@
 //! Turns decoded client commands into requests for the shards that own their keys, and the answers into replies.
 
+use std::sync::Arc;
+
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::key_list::KeyQuery;
 use rondo_protocol::limits::BUSY_RETRY_AFTER;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::{Origin, Ticket};
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{BatchRequest, DecodeError, ErrorCode, ErrorReply, KEYS_SINCE_VERSION, Opcode};
@@ -45,6 +48,7 @@ impl Connections {
             Command::Topology => return Some(ClientWork::Topology { request_id }),
             Command::Refused(refusal) => {
                 self.answers.count_refusal(refusal);
+                self.count_unadmitted(client);
                 self.reply(client, request_id, &Reply::Data(&refused(refusal)), now);
             }
             Command::Invalid(error) => self.reply(client, request_id, &Reply::Error(&error), now),
@@ -108,6 +112,10 @@ impl Connections {
             Ok(request) if connection.codec.is_redis() => self.dispatch_kept(client, (call, item), request, now),
             Ok(request) => self.dispatch(client, call, item, request, now).map(ClientWork::Request),
             Err(refusal) => {
+                connection.charge(&mut self.accounts, 1, 0);
+                let limiter = self.accounts.get_mut(connection.account).limiter.as_mut();
+                let is_get = self.calls.get(call).is_some_and(|call| call.asked == RequestKind::Get);
+                limiter.filter(|_| is_get).into_iter().for_each(|limiter| limiter.on_get());
                 let origin = self.count_request(client, call, item);
                 self.answer(origin, refused(refusal), RequestTimings::at_once(now), now);
                 None
@@ -123,6 +131,7 @@ impl Connections {
         if !has_room {
             let reply = busy();
             self.answers.count(call.keyspace, call.asked, &reply);
+            self.count_unadmitted(call.client);
             self.reply(call.client, call.request_id, &Reply::Data(&reply), call.arrived);
             return None;
         }
@@ -176,7 +185,9 @@ impl Connections {
         now: Instant,
     ) -> Option<Finished> {
         let Destination { call: ticket, item, .. } = Destination::from_origin(origin);
+        let is_over_quota = QuotaRefusal::in_reply(&reply).is_some();
         if let DataReply::Refused { refusal: Refusal::Busy | Refusal::EpochTooOld, retry_after } = reply
+            && !is_over_quota
             && self.repeat_later(ticket, item, retry_after, now)
         {
             return None;
@@ -194,14 +205,25 @@ impl Connections {
         call.timings = timings;
         let mut connection = self.all.get_mut(call.client);
         let is_redis = connection.as_ref().is_some_and(|connection| connection.codec.is_redis());
+        let reply = if has_room { reply } else { busy() };
         if let Some(connection) = &mut connection {
             connection.in_flight -= 1;
-            if call.asked == RequestKind::Get {
+            if call.asked == RequestKind::Get && is_over_quota {
+                connection.gets -= 1;
+            } else if call.asked == RequestKind::Get {
                 connection.note_found(bytes);
                 self.fair_share.on_get(timings, now);
+                let limiter = self.accounts.get_mut(connection.account).limiter.as_mut();
+                limiter.into_iter().for_each(|limiter| limiter.on_get_answered(bytes as u64));
+            }
+            if matches!(reply, DataReply::Refused { .. }) {
+                connection.count_refusal(&mut self.accounts, is_over_quota);
+            } else if bytes != 0 {
+                connection.charge(&mut self.accounts, 0, bytes as u64);
+                call.moved_bytes += bytes;
+                call.key_of(item).into_iter().for_each(|key| self.hot_bytes.count_bytes(key.borrowed(), bytes, now));
             }
         }
-        let reply = if has_room { reply } else { busy() };
         self.answers.count(call.keyspace, call.asked, &reply);
         let Some(batch) = &mut call.batch else {
             if is_redis {
@@ -263,14 +285,33 @@ impl Connections {
     #[inline]
     fn end_call(&mut self, call: Ticket, now: Instant) -> Option<Call> {
         let call = self.calls.remove(call)?;
-        let Call { client, arrived, kind, keyspace, token, timings, bytes, .. } = call;
-        if self.slow_after <= now - arrived {
-            self.slow.note(SlowRequest::new(kind, token, arrived, timings, now));
-        }
+        let Call { client, arrived, kind, keyspace, bytes, .. } = call;
         self.request_bytes -= bytes;
-        self.answered.push(Answered { keyspace, kind, arrived, count: 1 });
+        // A flood of refusals would hide the latency of the admitted requests.
+        if call.key.is_some() {
+            self.answered.push(Answered { keyspace, kind, arrived, count: 1 });
+            let took = now - arrived;
+            self.slow.over_threshold += u64::from(self.slow_after <= took);
+            if self.slow.wants(took) {
+                self.note_slow(&call, now);
+            }
+        }
         self.all.get_mut(client)?.request_bytes -= bytes;
         Some(call)
+    }
+
+    #[cold]
+    fn note_slow(&mut self, call: &Call, now: Instant) {
+        // A client that has given up and closed its connection has often sent the slowest requests.
+        let (label, account) = match self.all.get(call.client) {
+            Some(connection) => (&connection.label, connection.account),
+            None => match self.closed.iter().find(|(client, ..)| *client == call.client) {
+                Some((_, label, account)) => (label, *account),
+                None => return,
+            },
+        };
+        let user = Arc::clone(&self.accounts.get(account).name);
+        self.slow.note(SlowRequest::new(call, user, Arc::clone(label), now));
     }
 
     /// Sends `error` to a client whose input was malformed, and closes its connection.

@@ -1,26 +1,34 @@
-//! Records the slowest requests since the last report, with a breakdown of their wait times.
+//! Records the slowest requests of a second, with what each has waited for.
 //!
-//! Slow requests come in bursts, exactly when the shard has the least time to log them. So only a few are kept, and the
-//! others are counted.
+//! It needs no threshold: a request is kept if it is slower than one of the few that are kept already.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::Token;
 
-use super::calls::RequestKind;
-use super::limits::SLOW_REQUESTS_KEPT;
+use super::calls::{Call, RequestKind};
+use super::label::ClientLabel;
+use super::limits::{SLOW_KEY_BYTES_MAX, SLOW_REQUESTS_KEPT};
 
 /// A slow request. The durations `queue`, `disk`, `replicas` and `reply` are consecutive stages of the request, and add
-/// up to `took`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// up to `took`. For a batch they describe the item that was answered last.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
     pub kind: RequestKind,
-    /// The token of the request's first key.
+    pub user: Arc<str>,
+    pub client: Arc<ClientLabel>,
+    pub keyspace: Box<[u8]>,
+    /// The first [`SLOW_KEY_BYTES_MAX`] bytes of the request's first key.
+    pub key: Box<[u8]>,
+    pub is_key_cut: bool,
     pub token: Token,
-    /// Total time from reading the request to encoding the reply. For a batch request, the breakdown in the other
-    /// fields describes the item that was answered last.
+    /// Bytes of the keys and values in the request and its reply.
+    pub bytes: usize,
+    pub ended: Instant,
+    /// Total time from reading the request to encoding the reply.
     pub took: Duration,
     /// Time before the request began to execute. It was waiting for the shard that owns the key, for other writers of
     /// the key, or for the stored object to be loaded.
@@ -33,26 +41,31 @@ pub struct SlowRequest {
     pub reply: Duration,
 }
 
-/// The slow requests since the last report.
+/// The slowest requests of one second.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SlowRequests {
     pub slowest: Vec<SlowRequest>,
-    /// The number of slow requests, including those in `slowest`.
-    pub count: u64,
+    /// The number of requests that have reached the threshold for the log, whether they are in `slowest` or not.
+    pub over_threshold: u64,
+    /// The time that a request must exceed to enter `slowest`.
+    floor: Duration,
 }
 
 impl SlowRequest {
-    pub(super) fn new(
-        kind: RequestKind,
-        token: Token,
-        arrived: Instant,
-        timings: RequestTimings,
-        now: Instant,
-    ) -> SlowRequest {
-        let RequestTimings { begun, own_copy, answered } = timings;
+    pub(super) fn new(call: &Call, user: Arc<str>, client: Arc<ClientLabel>, now: Instant) -> SlowRequest {
+        let Call { kind, token, arrived, moved_bytes: bytes, .. } = *call;
+        let RequestTimings { begun, own_copy, answered } = call.timings;
+        let (keyspace, key) = call.key.as_ref().map(|key| (key.keyspace(), key.key())).unwrap_or_default();
         SlowRequest {
             kind,
+            user,
+            client,
+            keyspace: keyspace.into(),
+            key: key[..key.len().min(SLOW_KEY_BYTES_MAX)].into(),
+            is_key_cut: SLOW_KEY_BYTES_MAX < key.len(),
             token,
+            bytes,
+            ended: now,
             took: now - arrived,
             queue: begun - arrived,
             disk: own_copy - begun,
@@ -63,41 +76,57 @@ impl SlowRequest {
 }
 
 impl SlowRequests {
+    /// True if a request that took this long belongs among the slowest.
+    #[inline]
+    pub(super) fn wants(&self, took: Duration) -> bool {
+        self.floor < took
+    }
+
     pub(super) fn note(&mut self, request: SlowRequest) {
-        self.count += 1;
-        if self.slowest.len() < SLOW_REQUESTS_KEPT {
-            self.slowest.push(request);
-        } else if let Some(least) = self.slowest.iter_mut().min_by_key(|slow| slow.took)
-            && least.took < request.took
-        {
-            *least = request;
+        let index = self.slowest.partition_point(|kept| request.took <= kept.took);
+        if self.slowest.len() == SLOW_REQUESTS_KEPT {
+            self.slowest.pop();
         }
+        self.slowest.reserve_exact(1);
+        self.slowest.insert(index.min(self.slowest.len()), request);
+        self.floor = self.slowest.get(SLOW_REQUESTS_KEPT - 1).map_or(Duration::ZERO, |last| last.took);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rondo_protocol::ring::ObjectKey;
+    use rondo_protocol::ticket::Ticket;
+
     use super::*;
+    use crate::clients::ClientProtocol;
 
     fn slow(millis: u64) -> SlowRequest {
-        let at = Instant::from_millis;
-        let timings = RequestTimings { begun: at(2), own_copy: at(5), answered: at(6) };
-        SlowRequest::new(RequestKind::Put, Token(7), at(1), timings, at(1 + millis))
+        let (at, key) = (Instant::from_millis, ObjectKey::new(b"shop", &[7; 4000]).expect("a key"));
+        let mut call = Call::new((Ticket::from_u64(1), 1), RequestKind::Put, Default::default(), 0, at(1));
+        call.note_request(0, &key, 9);
+        call.timings = RequestTimings { begun: at(2), own_copy: at(5), answered: at(6) };
+        let label = ClientLabel { id: 1, protocol: ClientProtocol::Binary, from: None, name: "".into(), since: at(0) };
+        SlowRequest::new(&call, "user".into(), label.into(), at(1 + millis))
     }
 
     #[test]
-    fn the_waits_of_a_request_are_all_of_its_time() {
-        let SlowRequest { took, queue, disk, replicas, reply, .. } = slow(100);
+    fn the_waits_of_a_request_are_all_of_its_time_and_a_long_key_is_cut() {
+        let SlowRequest { took, queue, disk, replicas, reply, key, is_key_cut, .. } = slow(100);
         assert_eq!([queue, disk, replicas, reply].map(|wait| wait.as_millis()), [1, 3, 1, 95]);
         assert_eq!(queue + disk + replicas + reply, took);
+        assert_eq!((key.len(), is_key_cut), (SLOW_KEY_BYTES_MAX, true));
     }
 
     #[test]
-    fn of_a_flood_the_slowest_are_kept_and_the_others_counted() {
+    fn of_a_flood_the_slowest_are_kept() {
         let mut requests = SlowRequests::default();
-        (0..1000).map(|number| 100 + number * 7 % 1000).for_each(|millis| requests.note(slow(millis)));
-        let mut kept: Vec<_> = requests.slowest.iter().map(|slow| slow.took.as_millis()).collect();
-        kept.sort_unstable();
-        assert_eq!((requests.count, kept), (1000, vec![1095, 1096, 1097, 1098, 1099]));
+        for request in (0..1000).map(|number| slow(100 + number * 7 % 1000)) {
+            if requests.wants(request.took) {
+                requests.note(request);
+            }
+        }
+        let kept: Vec<_> = requests.slowest.iter().map(|slow| slow.took.as_millis()).collect();
+        assert_eq!(kept, [1099, 1098, 1097, 1096, 1095]);
     }
 }

@@ -69,11 +69,9 @@ impl Harness {
 
     /// Returns a client that has completed the handshake.
     fn connect(&mut self) -> Ticket {
-        self.clients.connections.all.insert(Connection::new(
-            Codec::Binary { version: PROTOCOL_VERSION },
-            Principal::Anonymous,
-            self.now,
-        ))
+        let connections = &mut self.clients.connections;
+        let label = connections.label(super::ClientProtocol::Binary, None, "", self.now);
+        connections.all.insert(Connection::new(Codec::Binary { version: PROTOCOL_VERSION }, label))
     }
 
     /// A turn of `client`; returns how many requests were begun in it.

@@ -33,6 +33,10 @@ impl Connections {
             self.refuse_opcode(client, request_id, Opcode::KeyChanges, now);
             return None;
         }
+        if let Err(refusal) = self.admit_other(client, now) {
+            self.reply(client, request_id, &Reply::Data(&refusal.reply()), now);
+            return None;
+        }
         let connection = self.all.get_mut(client)?;
         connection.in_flight += 1;
         let origin = Origin(client.to_u64(), request_id.into());

@@ -6,6 +6,7 @@
 //! also gets a new incarnation, because the original may still be running with the old one.
 
 pub(crate) mod birthmark;
+mod commands;
 mod encrypted_text;
 mod encryption;
 mod hold;
@@ -16,6 +17,7 @@ mod parts;
 mod place;
 mod topology;
 
+pub use commands::{read_commands, write_commands};
 pub use encryption::{cluster_key_is_beside, unencrypted_bytes};
 pub use hold::{Hold, HoldState};
 pub use identity::Identity;

@@ -46,6 +46,10 @@ pub enum Event {
     SickReplica,
     /// Gets come at twice the highest rate of three nodes, with a timeout of 200 ms.
     Overload,
+    /// A user floods at ten times its quota, while one of three nodes is killed and starts again.
+    QuotaRestart,
+    /// The same, while one link is broken, and then one node is cut off.
+    QuotaPartition,
 }
 
 impl Event {
@@ -53,9 +57,14 @@ impl Event {
     pub(super) fn nodes(self) -> (usize, usize) {
         match self {
             Event::Flood | Event::WideFlood | Event::BulkLoad | Event::SickReplica | Event::Overload => (3, 0),
+            Event::QuotaRestart | Event::QuotaPartition => (3, 0),
             Event::Join => (16, 1),
             _ => (15, 0),
         }
+    }
+
+    pub(super) fn shards(self) -> u16 {
+        if matches!(self, Event::QuotaRestart | Event::QuotaPartition) { 2 } else { 1 }
     }
 
     /// How long after the fault a program may still send puts to the faulty node, which then fail.
@@ -77,7 +86,12 @@ impl Run {
         let (now, lasts) = (world.now(), time * 2 / 3);
         let mut faults = Vec::new();
         match event {
-            Event::Steady | Event::Flood | Event::WideFlood | Event::Overload => {}
+            Event::Steady
+            | Event::Flood
+            | Event::WideFlood
+            | Event::Overload
+            | Event::QuotaRestart
+            | Event::QuotaPartition => {}
             Event::Stalls => {
                 for node in world.cluster.seats() {
                     let stall = || Fault::Stall { node, shard: 0, time: MILLI * 15 };

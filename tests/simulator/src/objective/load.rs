@@ -20,6 +20,8 @@ pub struct Load {
     pub writes_cold_keys: bool,
     /// True if the program neither hedges nor avoids overdue nodes.
     pub is_plain: bool,
+    /// The shard of each node to which the program connects.
+    pub shard: u16,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +35,7 @@ pub enum Pace {
 impl Load {
     /// A load with a timeout of one second, through the real client's rules.
     pub fn new(pace: Pace, puts: Permille) -> Load {
-        Load { pace, puts, timeout: TIMEOUT, writes_cold_keys: false, is_plain: false }
+        Load { pace, puts, timeout: TIMEOUT, writes_cold_keys: false, is_plain: false, shard: 0 }
     }
 
     /// The key of the request with this number.

@@ -7,6 +7,7 @@
 mod events;
 mod figures;
 mod load;
+mod quota;
 
 use core::time::Duration;
 
@@ -61,11 +62,13 @@ struct Run {
 /// Plays `event`. The report has a violation of the checker `objective` if the figures miss their goal.
 pub fn run(event: Event, scale: Scale, seed: u64) -> (Figures, Report) {
     let (nodes, joining) = event.nodes();
-    let mut profile = Profile { joining, racks: 3, vnode_bits: 6, has_costs: true, ..Profile::calm(nodes, 1) };
+    let mut profile =
+        Profile { joining, racks: 3, vnode_bits: 6, has_costs: true, ..Profile::calm(nodes, event.shards()) };
     profile.network.latency = (MILLI / 20, MILLI / 5);
     let mut run = Run { world: World::new(profile, seed, false), figures: Figures::default() };
     let verdict = run.prepare().and_then(|()| match event {
         Event::BulkLoad | Event::SickReplica => run.load_keys(event),
+        Event::QuotaRestart | Event::QuotaPartition => run.flood_beyond_quota(event),
         Event::Overload => run.overload(),
         Event::WideFlood => run.flood_widely(),
         Event::Flood => run.serve_mix(event, Scale { rate: 2000, time: Duration::from_secs(1) }),

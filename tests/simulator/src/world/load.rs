@@ -104,9 +104,10 @@ impl World {
             if self.programs[index].links.contains_key(&seat) {
                 continue;
             }
-            let Some((connection, life)) = self.connect(FIRST_PROGRAM + index, (seat, 0)) else { continue };
+            let shard = self.programs[index].load.shard;
+            let Some((connection, life)) = self.connect(FIRST_PROGRAM + index, (seat, shard)) else { continue };
             let mut hello = Vec::new();
-            let session = Session::open(CONNECTION_IN_FLIGHT_MAX, Some(ShardIndex(0)), "load", &mut hello);
+            let session = Session::open(CONNECTION_IN_FLIGHT_MAX, Some(ShardIndex(shard)), "load", &mut hello);
             let last_to_server = self.send_to_server((connection, seat, life), hello, self.now());
             let link = Link { connection, life, session, last_to_server, lateness: Lateness::default() };
             self.programs[index].links.insert(seat, link);

@@ -15,6 +15,7 @@ mod losses;
 mod members;
 mod nodes;
 mod passing;
+mod quotas;
 mod redis;
 mod registers;
 mod runs;
@@ -198,6 +199,10 @@ pub(crate) enum ShardEvent {
     Kept,
     /// The state of another shard of the node.
     Part(ShardIndex, Box<NodeState>),
+    /// A shard's use of the quotas, for the first shard.
+    QuotaUse(Box<rondo_driver::ShardUse>),
+    /// The answer to it.
+    QuotaShares(Box<rondo_driver::QuotaShares>),
     /// The dialled node answers that the caller is not a member any more.
     Told(NodeId, Box<PeerAdmitted>),
     /// A disk operation has ended.

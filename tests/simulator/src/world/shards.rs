@@ -84,10 +84,17 @@ impl World {
             ShardEvent::Part(from, part) => {
                 self.act(of, "part", |shard, now, _| shard.driver.on_shard_state(now, from, *part));
             }
+            ShardEvent::QuotaUse(used) => self.share_quotas(of, *used),
+            ShardEvent::QuotaShares(shares) => {
+                self.act(of, "shares", |shard, now, _| shard.clients.set_shares(*shares, now.instant));
+            }
             ShardEvent::View(epoch) => {
                 let view = self.cluster.view(of.seat, epoch);
                 self.coverage.met(FaultKind::NewView);
-                self.drive(of, "view", |driver, now, out| driver.adopt(now, &view, out));
+                self.act(of, "view", |shard, now, output| {
+                    shard.turn(now, output, |driver, now, out| driver.adopt(now, &view, out));
+                    shard.clients.set_users(shard.driver.view(), now.instant);
+                });
             }
             ShardEvent::Request(request) => {
                 self.drive(of, "request", |driver, now, out| driver.handle_request(now, request, out));
@@ -229,6 +236,7 @@ impl World {
             *planned = None;
             self.act(of, "tick", SimShard::tick);
             self.send_shard_state(of);
+            self.report_quota_use(of);
         }
     }
 

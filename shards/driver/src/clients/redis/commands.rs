@@ -4,9 +4,10 @@
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;
 use rondo_protocol::view::ClusterView;
-use rondo_redis::{Arguments, Step};
+use rondo_redis::{Arguments, CommandIndex, Step};
 
 use super::keyspaces::{Resolved, is_allowed, keyspace_of, moment_of};
+use super::texts::error_of;
 use super::{Held, RedisClient};
 use crate::clients::limits::TURN_REQUESTS_MAX;
 use crate::clients::{ClientWork, LocalReads};
@@ -126,6 +127,9 @@ impl RedisClient<'_> {
             Ok(Some(arguments)) if arguments.is_empty() => NextCommand::Handled,
             Ok(Some(arguments)) => {
                 self.connections.counters.redis_commands += 1;
+                let command = CommandIndex::of(&arguments[0]);
+                command.into_iter().for_each(|command| self.shared.command_stats.count_calls(command, 1));
+                self.state.replies.expect(command, self.now);
                 NextCommand::Arguments(arguments)
             }
             Ok(None) => NextCommand::Incomplete,
@@ -168,7 +172,15 @@ impl RedisClient<'_> {
             (Step::List(list), Some(keyspace)) => self.begin_listing(list, keyspace, now),
             (Step::Keys(_) | Step::Watch(_) | Step::List(_), None) => unreachable!("these steps need a keyspace"),
             (Step::Flush(flushed), keyspace) => self.begin_flush(flushed, keyspace, view),
+            (Step::Script(task), None) => match self.connections.admit_other(self.state.client, self.now) {
+                Ok(()) => return self.begin_script(task, None),
+                Err(refusal) => {
+                    self.fail_running_transaction();
+                    self.fail(&error_of(&refusal.reply(), false).unwrap_or_default());
+                }
+            },
             (Step::Script(task), keyspace) => return self.begin_script(task, keyspace),
+            (Step::Inquire(topic), _) => return self.begin_inquiry(topic),
             (Step::Execute(transaction), keyspace) => return self.begin_transaction(transaction, keyspace, now, view),
             (step @ (Step::Select(_) | Step::Wait), _) => {
                 let mut reply = Vec::new();
@@ -178,7 +190,7 @@ impl RedisClient<'_> {
             (Step::Replied, _) => {}
             (Step::Quit, _) => self.end(None),
             (Step::Reset, _) => {
-                self.connection().principal = Principal::Anonymous;
+                self.connections.set_principal(self.state.client, Principal::Anonymous);
                 self.state.input.parser.restrict(self.state.session.needs_login());
             }
             // The socket is closed, so the login cannot be checked: accepting a password depends on how the client is
@@ -198,7 +210,7 @@ impl RedisClient<'_> {
         match step {
             // Wait for an earlier script command, which may still be loading the script that an `EVALSHA` refers to.
             Step::Script(_) => state.task.is_some() || state.transaction.is_some() && !state.lanes.is_empty(),
-            Step::List(_) | Step::Flush(_) => !state.replies.is_empty(),
+            Step::List(_) | Step::Flush(_) | Step::Inquire(_) => !state.replies.is_empty(),
             // The transaction may contain scripts. So, like a script, it waits for any running script, key listing or
             // flush.
             Step::Execute(_) => state.task.is_some(),

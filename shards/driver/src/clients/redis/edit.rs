@@ -72,6 +72,10 @@ impl Edit for KeyEdit {
     fn bytes(&self) -> usize {
         self.command.size()
     }
+
+    fn may_add(&self) -> bool {
+        self.command.may_add()
+    }
 }
 
 impl Edit for JoinedEdit {
@@ -88,6 +92,10 @@ impl Edit for JoinedEdit {
 
     fn bytes(&self) -> usize {
         self.commands.iter().map(|command| size_of_val(command) + command.size()).sum()
+    }
+
+    fn may_add(&self) -> bool {
+        self.commands.iter().any(KeyCommand::may_add)
     }
 }
 
@@ -128,6 +136,14 @@ impl Edit for TransactionEdit {
     fn bytes(&self) -> usize {
         self.queued.iter().map(Queued::size).sum()
     }
+
+    fn may_add(&self) -> bool {
+        self.queued.iter().any(|queued| match queued {
+            Queued::Answered(_) => false,
+            Queued::Keys(request) => request.items().any(|(_, command)| command.may_add()),
+            Queued::Script(_) => true,
+        })
+    }
 }
 
 impl Edit for ReplaceEdit {
@@ -141,6 +157,11 @@ impl Edit for ReplaceEdit {
 
     fn bytes(&self) -> usize {
         value_bytes(&self.before) + value_bytes(&self.after)
+    }
+
+    fn may_add(&self) -> bool {
+        let bytes = |state: &KeyState| state.value.as_ref().map(Bytes::len);
+        bytes(&self.before) < bytes(&self.after)
     }
 }
 

@@ -17,6 +17,7 @@ use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_redis::{Flushed, KeyCommand, Lifetimes, Protocol, database_of};
@@ -156,6 +157,8 @@ fn done() -> TaskProgress {
 fn is_worth_repeating(answer: &DataReply) -> bool {
     match answer {
         DataReply::Unknown { .. } => true,
+        // A retry would come at once, and be refused again.
+        _ if QuotaRefusal::in_reply(answer).is_some() => false,
         DataReply::Refused { refusal, .. } => {
             matches!(refusal, Refusal::Busy | Refusal::EpochTooOld | Refusal::DeadlinePassed)
         }

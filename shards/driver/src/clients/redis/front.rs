@@ -3,21 +3,22 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use rondo_protocol::access::Principal;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::Keyspace;
-use rondo_redis::{ClientFacts, NodeFacts, RespSession};
+use rondo_redis::{ClientFacts, CommandStats, NodeFacts, RespSession};
 
 use super::lanes::Lanes;
+use super::tasks::{Task, TaskKind};
 use super::texts::append_error;
 use super::turns::ScriptTurns;
 use super::{RedisClient, RedisConnection, RedisGreeting};
 use crate::clients::Connections;
 use crate::clients::codec::{Codec, Demand};
 use crate::clients::connection::{Connection, ConnectionStage};
+use crate::clients::label::ClientProtocol;
 use crate::outgoing::Outgoing;
 
 #[derive(Debug, Default)]
@@ -49,6 +50,9 @@ pub(super) struct SharedState {
     pub(super) reply: Vec<u8>,
     /// The buffer from which the keys of plain `SET` commands are allocated.
     pub(super) keys: BytesMut,
+    pub(super) command_stats: CommandStats,
+    /// The time of the last `SLOWLOG RESET`.
+    pub(super) slowlog_since: Instant,
 }
 
 impl RedisFront {
@@ -58,14 +62,14 @@ impl RedisFront {
         greeting: &RedisGreeting,
         now: Now,
     ) -> Ticket {
-        let id = (connections.counters.opened as i64) << 16 | i64::from(connections.shard.0);
         if !connections.admit() {
             return connections.refuse(now.instant, |out| append_error("ERR max number of clients reached", out));
         }
-        let facts = ClientFacts { id, from: greeting.from, to: greeting.to, since: now.wall.millis() };
+        let label = connections.label(ClientProtocol::Redis, Some(greeting.from), "", now.instant);
+        let facts = ClientFacts { id: label.id as i64, from: greeting.from, to: greeting.to, since: now.wall.millis() };
         let state = self.states.insert(RedisConnection::new(RespSession::new(facts, greeting.needs_login)));
         let codec = Codec::Redis { state, demand: Demand { needs_login: greeting.needs_login, ..Demand::default() } };
-        let client = connections.all.insert(Connection::new(codec, Principal::Anonymous, now.instant));
+        let client = connections.all.insert(Connection::new(codec, label));
         self.states.get_mut(state).expect("it was just inserted").client = client;
         client
     }
@@ -136,7 +140,8 @@ impl RedisFront {
             state.lanes = Lanes::default();
         }
         self.wake_all(connections, now, |state, connection| {
-            state.keyspace_until.is_some() || !connection.outgoing.is_empty() || state.input.is_unusual()
+            let has_inquiry = matches!(state.task, Some(Task { kind: TaskKind::Inquiry { .. }, .. }));
+            has_inquiry || state.keyspace_until.is_some() || !connection.outgoing.is_empty() || state.input.is_unusual()
         });
     }
 
@@ -161,6 +166,16 @@ impl RedisFront {
         &mut self.shared.node
     }
 
+    pub(in crate::clients) fn command_stats(&self) -> &CommandStats {
+        &self.shared.command_stats
+    }
+
+    /// The session of `connection`, if it speaks the Redis protocol.
+    pub(in crate::clients) fn session_of(&self, connection: &Connection) -> Option<&RespSession> {
+        let Codec::Redis { state, .. } = connection.codec else { return None };
+        Some(&self.states.get(state)?.session)
+    }
+
     /// Returns the number of Redis commands that have started but have no reply yet. The remaining commands of a
     /// running transaction count as one.
     pub(in crate::clients) fn unanswered(&self) -> usize {
@@ -181,7 +196,10 @@ impl RedisFront {
         };
         let clients: Vec<Ticket> = self.states.iter().filter(is_meant).map(|state| state.client).collect();
         for client in clients {
-            self.wake(connections, client, now, |redis| redis.check_progress());
+            self.wake(connections, client, now, |redis| {
+                redis.end_late_inquiry();
+                redis.check_progress();
+            });
         }
     }
 

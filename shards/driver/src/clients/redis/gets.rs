@@ -7,7 +7,7 @@ use rondo_protocol::ring::{KeyRef, Token};
 use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::GetFrame;
 use rondo_protocol::wire::request::RequestOptions;
-use rondo_redis::{KeyCommand, Reply, read_get};
+use rondo_redis::{CommandIndex, KeyCommand, Reply, read_get};
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
 use super::keys::read_options;
@@ -43,6 +43,9 @@ impl RedisClient<'_> {
             // Reset the parser, which may already have scanned the start of the first consumed `GET`.
             self.state.input.parser.restart();
             self.connections.counters.redis_commands += taken as u64;
+            CommandIndex::of(b"get")
+                .into_iter()
+                .for_each(|get| self.shared.command_stats.count_calls(get, taken as u64));
         }
         taken
     }

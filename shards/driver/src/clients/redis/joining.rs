@@ -63,6 +63,7 @@ impl RedisClient<'_> {
                 return self.connections.dispatch_kept(client, (call, 0), request, self.now);
             }
             self.connections.answers.count(keyspace, kind, &busy());
+            self.connections.count_unadmitted(client);
             self.send(|state, out| _ = state.settle(token, &busy(), out));
             self.state.is_woken = true;
         }
@@ -84,6 +85,9 @@ impl RedisClient<'_> {
         let (reads, writes) = if writes == 0 { (reads.saturating_sub(1), 0) } else { (reads, writes - 1) };
         for (kind, count) in [(RequestKind::Get, reads), (RequestKind::Put, writes)] {
             (0..count).for_each(|_| self.connections.answers.count(*keyspace, kind, answer));
+        }
+        if let (1.., Some(connection)) = (reads + writes, self.connections.all.get_mut(self.state.client)) {
+            connection.charge(&mut self.connections.accounts, (reads + writes).into(), 0);
         }
     }
 

@@ -60,6 +60,7 @@ impl RedisClient<'_> {
         }
         if !is_allowed(view, connection.principal, name, access) {
             self.connections.answers.count_refusal(Refusal::UnknownKeyspace);
+            self.connections.count_unadmitted(self.state.client);
             return self.refuse(step, &CommandError::no_right(access).to_string());
         }
         let keyspace = keyspace_of(view, name);

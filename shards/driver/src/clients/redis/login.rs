@@ -68,7 +68,9 @@ impl RedisClient<'_> {
             Ok(principal) => {
                 redis.input.parser.restrict(false);
                 redis.session.log_in(hello, &self.shared.node, &mut reply);
-                self.connection().principal = *principal;
+                let user = if let Principal::User(id) = principal { access.user_of(*id) } else { None };
+                redis.session.set_user(user.map(|user| user.name.as_str().into()));
+                self.connections.set_principal(redis.client, *principal);
             }
             Err(error) => texts::append_error(error, &mut reply),
         }

@@ -36,6 +36,7 @@ mod flush;
 mod front;
 mod gets;
 mod input;
+mod inquiry;
 mod joining;
 mod keys;
 mod keyspaces;
@@ -62,6 +63,7 @@ use super::limits::CONNECTION_BYTES_MAX;
 pub(super) use front::RedisFront;
 use front::SharedState;
 use input::Input;
+pub use inquiry::Inquiry;
 use keys::{PendingItems, Sequence};
 pub(crate) use keyspaces::database_keyspace;
 use lanes::Lanes;
@@ -217,6 +219,7 @@ impl RedisClient<'_> {
     /// Calls `work` with the Redis connection's state and its send buffer.
     fn send(&mut self, work: impl FnOnce(&mut RedisConnection, &mut Vec<u8>)) {
         self.connections.send(self.state.client, self.now, |out| work(self.state, out));
+        self.state.replies.count_ended(&mut self.shared.command_stats, self.now);
     }
 
     /// Replies to the command that was just parsed. The reply is sent immediately, or queued until all earlier commands

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
+use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::wire::reply::DataReply;
-use rondo_redis::{Joined, KeyCommand, KeyState, Moment, Protocol, Reply};
+use rondo_redis::{CommandIndex, CommandStats, Joined, KeyCommand, KeyState, Moment, Protocol, Reply};
 
 use super::texts::{REPLY_TOO_LONG, append_error};
 
@@ -18,7 +19,14 @@ pub(super) struct ReplyQueue {
     slots: VecDeque<Slot>,
     /// Bytes buffered in the queue: replies that wait for earlier ones, and the parts of incomplete multi-key replies.
     bytes: usize,
+    /// The command that was read last, until it has a reply or a slot.
+    expected: Timed,
+    /// The commands that were answered since [`ReplyQueue::count_ended`], and whether with an error.
+    ended: Vec<(CommandIndex, Instant, bool)>,
 }
+
+/// A command and the time at which it was read. `None` for a command that `INFO commandstats` does not time.
+type Timed = Option<(CommandIndex, Instant)>;
 
 /// The position of a reply in the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +39,7 @@ pub(super) struct ReplyAddress {
 
 #[derive(Debug)]
 enum Slot {
-    Awaited,
+    Awaited(Timed),
     Parts(Box<Parts>),
     /// An encoded reply that waits for earlier replies.
     Complete(Vec<u8>),
@@ -40,6 +48,7 @@ enum Slot {
 /// Collects the per-key replies of a multi-key command, until they can be combined into the command's reply.
 #[derive(Debug)]
 struct Parts {
+    timed: Timed,
     joined: Joined,
     /// The encoded reply for each key; empty until it arrives.
     replies: Vec<Vec<u8>>,
@@ -68,6 +77,7 @@ impl ReplyQueue {
 
     pub(super) fn release_memory(&mut self) {
         self.slots.shrink_to_fit();
+        self.ended.shrink_to_fit();
     }
 
     pub(super) fn first_number(&self) -> u32 {
@@ -78,15 +88,35 @@ impl ReplyQueue {
         self.first.wrapping_add(self.slots.len() as u32)
     }
 
+    /// Announces that the next reply or slot is that of `command`, which was read `now`.
+    pub(super) fn expect(&mut self, command: Option<CommandIndex>, now: Instant) {
+        self.expected = command.map(|command| (command, now));
+    }
+
+    /// Counts the commands that were answered since the last call.
+    #[inline]
+    pub(super) fn count_ended(&mut self, stats: &mut CommandStats, now: Instant) {
+        while let Some((command, read_at, is_error)) = self.ended.pop() {
+            stats.count_reply(command, now - read_at, is_error);
+        }
+    }
+
+    fn note_ended(ended: &mut Vec<(CommandIndex, Instant, bool)>, timed: Timed, reply: &[u8]) {
+        ended.extend(timed.map(|(command, read_at)| (command, read_at, reply.starts_with(b"-"))));
+    }
+
     /// Reserves the next position in the reply queue for a command with a single reply, and returns that position.
     pub(super) fn push(&mut self) -> ReplyAddress {
-        self.push_slot(Slot::Awaited)
+        let timed = self.expected.take();
+        self.push_slot(Slot::Awaited(timed))
     }
 
     /// Reserves the next position in the reply queue for a command whose reply is combined from one part per key.
     /// Returns the address of the first part.
     pub(super) fn push_joined(&mut self, keys: usize, joined: Joined) -> ReplyAddress {
+        let timed = self.expected.take();
         self.push_slot(Slot::Parts(Box::new(Parts {
+            timed,
             joined,
             replies: vec![Vec::new(); keys],
             missing: keys,
@@ -99,9 +129,13 @@ impl ReplyQueue {
     #[inline]
     pub(super) fn push_complete(&mut self, out: &mut Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) {
         if self.is_empty() {
-            return encode(out);
+            let start = out.len();
+            encode(out);
+            return ReplyQueue::note_ended(&mut self.ended, self.expected.take(), &out[start..]);
         }
-        self.push_slot(Slot::Complete(encoded(encode)));
+        let reply = encoded(encode);
+        ReplyQueue::note_ended(&mut self.ended, self.expected.take(), &reply);
+        self.push_slot(Slot::Complete(reply));
     }
 
     /// Stores a reply at `address`. Then appends to `out`, in order, all replies that no longer wait for an earlier
@@ -118,16 +152,18 @@ impl ReplyQueue {
         let slot = &mut self.slots[index];
         self.bytes -= slot.bytes();
         let length = match slot {
-            Slot::Awaited if index == 0 => {
+            Slot::Awaited(timed) if index == 0 => {
                 let start = out.len();
                 encode(out);
+                ReplyQueue::note_ended(&mut self.ended, *timed, &out[start..]);
                 let length = out.len() - start;
                 self.remove_first();
                 self.advance(out);
                 return length;
             }
-            Slot::Awaited => {
+            Slot::Awaited(timed) => {
                 let reply = encoded(encode);
+                ReplyQueue::note_ended(&mut self.ended, *timed, &reply);
                 let length = reply.len();
                 *slot = Slot::Complete(reply);
                 length
@@ -135,7 +171,9 @@ impl ReplyQueue {
             Slot::Parts(parts) => {
                 let length = parts.add(address.item, encoded(encode));
                 if parts.missing == 0 {
-                    *slot = Slot::Complete(parts.join(protocol));
+                    let reply = parts.join(protocol);
+                    ReplyQueue::note_ended(&mut self.ended, parts.timed, &reply);
+                    *slot = Slot::Complete(reply);
                 }
                 length
             }
@@ -170,7 +208,7 @@ impl ReplyQueue {
 impl Slot {
     fn bytes(&self) -> usize {
         match self {
-            Slot::Awaited => 0,
+            Slot::Awaited(_) => 0,
             Slot::Parts(parts) => size_of_val(&parts.replies[..]) + parts.reply_bytes,
             Slot::Complete(reply) => size_of::<Slot>() + reply.len(),
         }

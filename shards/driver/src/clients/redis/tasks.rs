@@ -1,7 +1,7 @@
 //! Redis commands that take several steps: scripts, key listings and flushes. A connection runs at most one such task
 //! at a time.
 
-use rondo_protocol::now::Now;
+use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::DataRequest;
 
@@ -29,6 +29,10 @@ pub(super) enum TaskKind {
     Script(Box<RunningScript>),
     Listing(Box<Listing>),
     Flush(Box<Flush>),
+    /// An [`Inquiry`](super::Inquiry) is visiting the shards. It fails at `until`.
+    Inquiry {
+        until: Instant,
+    },
 }
 
 /// The next step of a multi-step Redis command: a script, key listing or flush.
@@ -102,6 +106,7 @@ impl RedisClient<'_> {
             TaskKind::Script(_) => return self.continue_script(answers[0]),
             TaskKind::Listing(listing) => listing.take(&answers, layout, protocol, self.now),
             TaskKind::Flush(flush) => flush.take(&answers, layout, self.now),
+            TaskKind::Inquiry { .. } => unreachable!("an inquiry sends no requests"),
         };
         match progress {
             TaskProgress::More(requests) => task.next = Some(FollowUp::Requests(requests)),

@@ -131,6 +131,7 @@ impl World {
                     let _ = self.clients.log_in_redis(self.client, *login, false, access, self.now.instant);
                 }
                 ClientWork::Script(call) => self.scripts.push(*call),
+                ClientWork::Inquiry(_) => panic!("these tests have no node to ask"),
                 ClientWork::Topology { .. } | ClientWork::Changes(_) => panic!("no Redis client asks for it"),
             }
         }
@@ -570,11 +571,11 @@ fn users_log_in_and_others_do_nothing() {
     let rights = Rights { admin: true, ..Rights::default() };
     access.set(User { name: "shop".into(), password: PasswordHash::of(b"secret"), rights });
     access.allows_anonymous = false;
-    world.clients.set_users(&world.copies.view.access, world.now.instant);
+    world.clients.set_users(&world.copies.view, world.now.instant);
     assert_eq!(world.clients.next(world.client), Next::Farewell, "it has no login");
     let greeting = RedisGreeting::new(HERE, HERE, &world.copies.view.access, false);
     world.client = world.clients.open_redis(&greeting, world.now);
-    world.clients.set_users(&world.copies.view.access, world.now.instant);
+    world.clients.set_users(&world.copies.view, world.now.instant);
     assert_eq!(world.ask("GET a"), "-NOAUTH Authentication required.");
     assert!(world.ask("AUTH shop wrong").starts_with("-WRONGPASS"));
     assert_eq!(world.ask("AUTH shop:secret\nGET a"), "+OK $-1");

@@ -1,5 +1,6 @@
 //! The errors that Redis clients receive for the outcomes of requests. Clients tell them apart by the first word.
 
+use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_redis::{CommandError, Protocol, Reply};
 
@@ -54,6 +55,15 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
             return Some(format!("ERR node {name} runs a version of rondo that cannot list keys yet: upgrade it"));
         }
     };
+    if let Some(refusal) = QuotaRefusal::of(refusal, retry_after) {
+        return Some(match refusal {
+            QuotaRefusal::Rate { after } => {
+                format!("TRYAGAIN this user has exceeded its quota, try again after {} ms", after.as_millis())
+            }
+            QuotaRefusal::Suspended => format!("NOPERM {}", refusal.message()),
+            QuotaRefusal::KeyspaceFull => format!("OOM {}", refusal.message()),
+        });
+    }
     let text = match refusal {
         Refusal::Busy | Refusal::EpochTooOld | Refusal::DeadlinePassed => {
             let millis = retry_after.map_or(20, |after| after.as_millis().max(1));

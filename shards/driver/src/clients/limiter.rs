@@ -1,0 +1,218 @@
+//! The rate limiter of one user on one shard: a token bucket for requests, and one for bytes.
+//!
+//! The rates of a user's buckets on all shards add up to the quota ([`crate::quotas`]):
+//!
+//! - At or above the quota, a shard's rate is its share of the demand.
+//! - Below it, a shard gets its demand and a part of the rest. Its bucket saves up to a second of the whole quota, which
+//!   admits a new load until the other shards have heard of it.
+//!
+//! A request is admitted while the balance is positive, and may overdraw it. So a value that exceeds a second's bytes
+//! is not refused for ever.
+
+use core::time::Duration;
+
+use rondo_protocol::now::Instant;
+use rondo_protocol::topology::UserQuota;
+use rondo_protocol::wire::quota::{QuotaDemand, QuotaRefusal};
+
+use super::usage::Usage;
+
+/// The time for which a bucket saves while the demand exceeds the quota, in seconds. It covers the delay of a refusal.
+const SAVED_WHEN_OVER: f64 = 0.2;
+/// How long the demand must exceed the quota until a bucket loses its savings. A shorter burst may spend them.
+const BURST: Duration = Duration::from_millis(800);
+/// The part of an unused quota that goes to the shards with demand. All shards share the rest.
+const SPARE_BY_DEMAND: f64 = 0.75;
+/// The units of a [`QuotaDemand`] in a request or a byte a second.
+const DEMAND_UNITS: f64 = 1000.0;
+
+#[derive(Debug)]
+pub(super) struct Limiter {
+    /// For requests and for bytes.
+    buckets: [Bucket; 2],
+    /// The number of shards in the cluster.
+    shards: f64,
+    refilled_at: Instant,
+    demand: [f64; 2],
+    /// The usage up to the last measurement of the demand, and its time.
+    measured: (Usage, Instant),
+    /// The mean bytes of an admitted request with its reply.
+    request_bytes: f64,
+    /// The mean bytes that a get has found. A get is charged that much in advance, or a pipeline would be admitted
+    /// before its first reply is counted.
+    found_bytes: f64,
+    /// The gets that were answered since the last measurement, and their bytes.
+    found: (u64, u64),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Bucket {
+    /// The quota of the cluster; 0 if there is no limit.
+    quota: f64,
+    rate: f64,
+    depth: f64,
+    balance: f64,
+    over_since: Option<Instant>,
+}
+
+impl Limiter {
+    pub(super) fn new(usage: Usage, now: Instant) -> Limiter {
+        Limiter {
+            buckets: Default::default(),
+            shards: 1.0,
+            refilled_at: now,
+            demand: [0.0; 2],
+            measured: (usage, now),
+            request_bytes: 0.0,
+            found_bytes: 0.0,
+            found: (0, 0),
+        }
+    }
+
+    /// Sets the quota and the number of shards in the cluster. A bucket whose quota changes starts full.
+    pub(super) fn set_quota(&mut self, quota: &UserQuota, shards: usize) {
+        self.shards = shards as f64;
+        for (bucket, quota) in self.buckets.iter_mut().zip([quota.requests_per_second, quota.bytes_per_second]) {
+            let quota = quota as f64;
+            if bucket.quota != quota {
+                *bucket = Bucket { quota, rate: quota / self.shards, depth: quota, balance: quota, over_since: None };
+            }
+        }
+    }
+
+    /// The number of requests that are admitted now. If it is 0, returns the refusal instead.
+    pub(super) fn allowance(&mut self, now: Instant) -> Result<usize, QuotaRefusal> {
+        self.refill(now);
+        let limited = || self.buckets.iter().zip([1.0, self.found_bytes]).filter(|(bucket, _)| bucket.quota != 0.0);
+        let overdrawn = limited().filter(|(bucket, _)| bucket.balance <= 0.0);
+        if let Some(seconds) = overdrawn.map(|(bucket, _)| -bucket.balance / bucket.rate).reduce(f64::max) {
+            let after = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+            return Err(QuotaRefusal::Rate { after: after.clamp(QuotaRefusal::DELAY_MIN, QuotaRefusal::DELAY_MAX) });
+        }
+        Ok(limited().map(|(bucket, cost)| (bucket.balance / cost).ceil() as usize).min().unwrap_or(usize::MAX))
+    }
+
+    pub(super) fn charge(&mut self, requests: u64, bytes: u64) {
+        self.buckets[0].balance -= requests as f64;
+        self.buckets[1].balance -= bytes as f64;
+    }
+
+    /// Charges the expected reply to a get.
+    pub(super) fn on_get(&mut self) {
+        self.buckets[1].balance -= self.found_bytes;
+    }
+
+    /// Takes back the advance for a get, whose `bytes` are charged instead.
+    pub(super) fn on_get_answered(&mut self, bytes: u64) {
+        self.buckets[1].balance += self.found_bytes;
+        self.found = (self.found.0 + 1, self.found.1 + bytes);
+    }
+
+    /// Measures the demand, given the user's total usage on this shard.
+    pub(super) fn take_demand(&mut self, total: Usage, now: Instant) -> QuotaDemand {
+        let (before, since) = core::mem::replace(&mut self.measured, (total, now));
+        let (usage, seconds) = (total.since(before), (now - since).as_secs_f64().max(0.001));
+        if usage.admitted() != 0 {
+            self.request_bytes = usage.bytes as f64 / usage.admitted() as f64;
+        }
+        if let (gets @ 1.., bytes) = core::mem::take(&mut self.found) {
+            self.found_bytes = bytes as f64 / gets as f64;
+        }
+        let bytes = usage.bytes as f64 + usage.over_quota as f64 * self.request_bytes.max(1.0);
+        for (demand, count) in self.demand.iter_mut().zip([usage.requests as f64, bytes]) {
+            *demand = (*demand + count / seconds) / 2.0;
+        }
+        self.demand.map(|demand| (demand * DEMAND_UNITS) as u64)
+    }
+
+    /// Sets the rates, given the demand at this shard and in the whole cluster.
+    pub(super) fn set_share(&mut self, (own, all): (QuotaDemand, QuotaDemand), now: Instant) {
+        self.refill(now);
+        for (index, bucket) in self.buckets.iter_mut().enumerate() {
+            let [own, all] = [own[index], all[index]].map(|demand| demand as f64 / DEMAND_UNITS);
+            let (quota, even) = (bucket.quota, 1.0 / self.shards);
+            let share = if all == 0.0 { even } else { own / all };
+            bucket.over_since = (quota <= all).then(|| bucket.over_since.unwrap_or(now));
+            bucket.rate = match bucket.over_since {
+                Some(_) => quota * share,
+                None => own + (quota - all) * (SPARE_BY_DEMAND * share + (1.0 - SPARE_BY_DEMAND) * even),
+            };
+            // A bucket of two requests loses no tokens while it waits for the next one.
+            let least = 2.0 * [1.0, self.request_bytes][index];
+            let has_lasted = bucket.over_since.is_some_and(|since| BURST <= now - since);
+            bucket.depth = if has_lasted { (bucket.rate * SAVED_WHEN_OVER).max(least).min(quota) } else { quota };
+        }
+    }
+
+    fn refill(&mut self, now: Instant) {
+        let seconds = (now - core::mem::replace(&mut self.refilled_at, now)).as_secs_f64();
+        for bucket in &mut self.buckets {
+            bucket.balance = (bucket.balance + bucket.rate * seconds).min(bucket.depth);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Offers requests of `bytes` to the limiters of 24 shards, in steps of a millisecond. `load` returns the requests
+    /// of a shard in a step. Returns the admitted requests of each second.
+    fn admitted(quota: (u64, u64), bytes: u64, load: impl Fn(usize, u64) -> u64) -> Vec<u64> {
+        let quota = UserQuota { requests_per_second: quota.0, bytes_per_second: quota.1, ..UserQuota::default() };
+        let mut shards: Vec<_> =
+            (0..24).map(|_| (Limiter::new(Usage::default(), Instant(0)), Usage::default())).collect();
+        shards.iter_mut().for_each(|(limiter, _)| limiter.set_quota(&quota, 24));
+        let mut seconds = vec![0; 8];
+        for millis in 0..8000 {
+            let now = Instant::from_millis(millis);
+            for (shard, (limiter, usage)) in shards.iter_mut().enumerate() {
+                for _ in 0..load(shard, millis) {
+                    let is_admitted = u64::from(limiter.allowance(now).is_ok());
+                    limiter.charge(is_admitted, is_admitted * bytes);
+                    let over_quota = 1 - is_admitted;
+                    *usage =
+                        usage.and(Usage { requests: 1, bytes: is_admitted * bytes, refused: over_quota, over_quota });
+                    seconds[millis as usize / 1000] += is_admitted;
+                }
+            }
+            if millis % 100 == 99 {
+                let own: Vec<_> = shards.iter_mut().map(|(limiter, usage)| limiter.take_demand(*usage, now)).collect();
+                let all = [0, 1].map(|index| own.iter().map(|demand| demand[index]).sum());
+                shards.iter_mut().zip(own).for_each(|((limiter, _), own)| limiter.set_share((own, all), now));
+            }
+        }
+        seconds
+    }
+
+    fn assert_near(seconds: &[u64], expected: u64) {
+        let is_near = |count: &u64| count.abs_diff(expected) <= expected / 5;
+        assert!(seconds[2..].iter().all(is_near), "{seconds:?} instead of {expected}");
+    }
+
+    #[test]
+    fn a_flood_gets_the_quota_however_it_is_spread() {
+        assert_near(&admitted((1000, 0), 1, |_, millis| millis % 2), 1000);
+        assert_near(&admitted((1000, 0), 1, |shard, _| if shard == 3 { 10 } else { 0 }), 1000);
+        assert_near(
+            &admitted((1000, 0), 1, |shard, millis| if shard == 3 { 10 } else { u64::from(millis % 50 == 0) }),
+            1000,
+        );
+        assert_near(&admitted((0, 1_000_000), 5000, |_, millis| u64::from(millis % 10 == 0)), 200);
+        assert_near(&admitted((100, 1_000_000), 5000, |_, millis| u64::from(millis % 10 == 0)), 100);
+    }
+
+    #[test]
+    fn a_flood_that_moves_from_shard_to_shard_finds_no_savings() {
+        let seconds = admitted((1000, 0), 1, |shard, millis| if shard as u64 == millis / 1000 { 10 } else { 0 });
+        assert_near(&seconds, 1000);
+    }
+
+    #[test]
+    fn a_user_below_the_quota_is_never_refused() {
+        let moving = |shard, millis: u64| u64::from(shard as u64 == millis / 2000 && !millis.is_multiple_of(10));
+        assert_eq!(admitted((1000, 0), 1, moving), [900; 8]);
+        let in_bursts = |shard, millis: u64| if shard == 0 && millis.is_multiple_of(1000) { 600 } else { 0 };
+        assert_eq!(admitted((1000, 0), 1, in_bursts), [600; 8]);
+    }
+}

@@ -1,0 +1,194 @@
+//! Divides each user's quota among all shards of the cluster, and finds the keyspaces that have reached theirs.
+//!
+//! No request waits for this. A shard admits requests from token buckets of its own (`clients::limiter`), and only
+//! the rates of these buckets depend on other shards:
+//!
+//! ```text
+//! each shard ──its demand──► first shard of the node ◄──QUOTAS──► first shards of the other nodes
+//!            ◄──the demand of the cluster──
+//! ```
+//! A user's *demand* is the rate of its requests, including the refused ones. A shard gets the same share of the quota
+//! as it has of the demand.
+//!
+//! A report counts for about a second, so the share of a node that stops passes to the others. Each node also reports
+//! the sum that it sees, and takes the largest sum of all. Two nodes with a broken link between them therefore still
+//! count each other's demand. In a partition, each side admits up to the whole quota.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
+use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::topology::KeyspaceQuota;
+use rondo_protocol::view::ClusterView;
+use rondo_protocol::wire::peer::PeerMessage;
+use rondo_protocol::wire::quota::{QuotaDemand, QuotaReport, UserDemand, quota_id};
+
+use crate::control::CONTROL;
+use crate::limits::{QUOTA_INTERVAL, QUOTA_INTERVAL_PER_NODE, QUOTA_INTERVALS_KEPT};
+use crate::shard::Shard;
+
+/// What one shard has measured for the quotas.
+#[derive(Clone, Debug)]
+pub struct ShardUse {
+    pub shard: ShardIndex,
+    /// The demand of each user that has any, by [`quota_id`].
+    users: BTreeMap<u64, QuotaDemand>,
+    /// The bytes that the shard stores of each keyspace with a quota. Empty while the shard lacks data.
+    keyspaces: BTreeMap<u64, u64>,
+}
+
+/// The answer to a [`ShardUse`].
+#[derive(Clone, Debug, Default)]
+pub struct QuotaShares {
+    /// The demand at the shard and in the whole cluster, for each user that has any.
+    pub(crate) users: BTreeMap<u64, (QuotaDemand, QuotaDemand)>,
+    pub(crate) full_keyspaces: Vec<String>,
+}
+
+/// The latest reports of this node's shards and of the other nodes. Only the first shard has any.
+#[derive(Debug, Default)]
+pub(crate) struct QuotaExchange {
+    shards: BTreeMap<ShardIndex, (Instant, ShardUse)>,
+    nodes: BTreeMap<NodeId, (Instant, QuotaReport)>,
+    /// The demand of each user in the whole cluster.
+    demands: BTreeMap<u64, QuotaDemand>,
+    /// The size of each keyspace with a quota.
+    sizes: BTreeMap<u64, u64>,
+    sent_at: Instant,
+}
+
+impl Shard {
+    /// Adds the stored bytes to the demand of this shard's clients, from
+    /// [`Clients::take_demand`](crate::clients::Clients::take_demand). Pass the result to [`Shard::share_quotas`] on the
+    /// node's first shard.
+    pub fn quota_use(&self, users: BTreeMap<u64, QuotaDemand>) -> ShardUse {
+        let catalogue = self.catalogue_report();
+        let is_counted = catalogue.is_complete && self.core.wounded_vnodes().next().is_none();
+        let stored = |quota: &KeyspaceQuota| {
+            (quota_id(&quota.name), catalogue.keyspaces.get(quota.name.as_bytes()).map_or(0, |count| count.bytes))
+        };
+        let keyspaces = self.view().quotas.keyspaces.iter().filter(|_| is_counted).map(stored).collect();
+        ShardUse { shard: self.index, users, keyspaces }
+    }
+
+    /// Takes the report of one of this node's shards, and returns the answer for its
+    /// [`Clients::set_shares`](crate::clients::Clients::set_shares). The first shard's own report also starts the next
+    /// exchange with the other nodes.
+    pub fn share_quotas(&mut self, now: Now, used: ShardUse) -> QuotaShares {
+        let (shard, own) = (used.shard, used.users.clone());
+        self.quotas.shards.insert(shard, (now.instant, used));
+        if shard == CONTROL {
+            self.exchange_quotas(now.instant);
+        }
+        let QuotaExchange { demands, sizes, .. } = &self.quotas;
+        let mut users: BTreeMap<_, _> = demands.iter().map(|(user, all)| (*user, ([0; 2], *all))).collect();
+        for (user, own) in own {
+            let (at_shard, all) = users.entry(user).or_default();
+            (*at_shard, *all) = (own, larger(*all, own));
+        }
+        let is_full =
+            |quota: &&KeyspaceQuota| sizes.get(&quota_id(&quota.name)).is_some_and(|size| quota.bytes_max <= *size);
+        let full_keyspaces = self.view().quotas.keyspaces.iter().filter(is_full).map(|quota| quota.name.clone());
+        QuotaShares { users, full_keyspaces: full_keyspaces.collect() }
+    }
+
+    pub(crate) fn on_quota_report(&mut self, now: Instant, from: NodeId, report: QuotaReport) {
+        if self.control.is_some() && !is_planted(Planted::QuotaForEachNode) {
+            self.quotas.nodes.insert(from, (now, report));
+        }
+    }
+
+    /// The size of a keyspace with a quota, as the quota counts it. Known only on the first shard.
+    pub fn size_for_quota(&self, keyspace: &str) -> Option<u64> {
+        self.quotas.sizes.get(&quota_id(keyspace)).copied()
+    }
+
+    /// Sums up all reports, and sends this node's if that is due.
+    fn exchange_quotas(&mut self, now: Instant) {
+        let view = std::sync::Arc::clone(self.view());
+        let interval = QUOTA_INTERVAL.max(QUOTA_INTERVAL_PER_NODE * view.ring.nodes().len() as u32);
+        let lifetime = interval * QUOTA_INTERVALS_KEPT;
+        self.quotas.forget(now, lifetime);
+        let users = self.quotas.sum_demands();
+        let keyspaces = self.estimate_sizes(&view);
+        self.quotas.average_sizes(&keyspaces);
+        // Sizes change slowly. A report of sizes alone is sent just often enough not to expire.
+        let pause = if users.is_empty() { lifetime / 2 } else { interval - QUOTA_INTERVAL / 2 };
+        if users.is_empty() && keyspaces.is_empty() || now - self.quotas.sent_at < pause {
+            return;
+        }
+        self.quotas.sent_at = now;
+        let report = QuotaReport { users, keyspaces };
+        for node in view.ring.nodes().iter().map(|node| node.id) {
+            if node != view.me && self.links.is_up(node) {
+                let message = PeerMessage::Quotas { report: Box::new(report.clone()) };
+                self.links.send(PeerShard { node, shard: CONTROL }, view.epoch, message, now, &mut self.link_actions);
+            }
+        }
+    }
+
+    /// Extrapolates the size of each keyspace with a quota from this node's part, if it has one and has counted it.
+    fn estimate_sizes(&self, view: &ClusterView) -> Vec<(u64, u64)> {
+        let shards = &self.quotas.shards;
+        if shards.len() < self.introduction.shards.get().into() || view.quotas.keyspaces.is_empty() {
+            return Vec::new();
+        }
+        let mut held_by_copies = BTreeMap::new();
+        let estimate = |quota: &KeyspaceQuota| {
+            let (id, copies) = (quota_id(&quota.name), view.copies_of(view.keyspace(quota.name.as_bytes())?));
+            let stored = shards.values().map(|(_, used)| used.keyspaces.get(&id)).sum::<Option<u64>>()?;
+            let held = *held_by_copies.entry(copies).or_insert_with(|| self.vnodes_held(copies));
+            Some((id, stored.saturating_mul(view.ring.bits().count() as u64).checked_div(held)?))
+        };
+        view.quotas.keyspaces.iter().filter_map(estimate).collect()
+    }
+}
+
+impl QuotaExchange {
+    fn forget(&mut self, now: Instant, lifetime: Duration) {
+        self.shards.retain(|_, (at, _)| now - *at <= lifetime);
+        self.nodes.retain(|_, (at, _)| now - *at <= lifetime || is_planted(Planted::DemandOutlivesNode));
+    }
+
+    /// Computes the demand of the cluster, and returns this node's report of it.
+    fn sum_demands(&mut self) -> Vec<UserDemand> {
+        let mut own = BTreeMap::new();
+        self.shards.values().flat_map(|(_, used)| &used.users).for_each(|(user, demand)| add(&mut own, *user, *demand));
+        let reported = || self.nodes.values().flat_map(|(_, report)| &report.users);
+        let mut seen = own.clone();
+        reported().for_each(|demand| add(&mut seen, demand.user, demand.own));
+        let report = |(user, seen): (&u64, &QuotaDemand)| UserDemand {
+            user: *user,
+            own: own.get(user).copied().unwrap_or_default(),
+            seen: *seen,
+        };
+        let report = seen.iter().filter(|(_, seen)| **seen != [0; 2]).map(report).collect();
+        for demand in reported().filter(|_| !is_planted(Planted::DemandNotRelayed)) {
+            seen.entry(demand.user).and_modify(|all| *all = larger(*all, demand.seen));
+        }
+        self.demands = seen;
+        report
+    }
+
+    /// Takes the mean of all nodes' estimates as the size of each keyspace. A keyspace that no node has counted at the
+    /// moment keeps its size.
+    fn average_sizes(&mut self, own: &[(u64, u64)]) {
+        let mut sums = BTreeMap::new();
+        let estimates = self.nodes.values().flat_map(|(_, report)| &report.keyspaces).chain(own);
+        estimates.for_each(|(keyspace, bytes)| add(&mut sums, *keyspace, [*bytes, 1]));
+        if !sums.is_empty() {
+            self.sizes = sums.into_iter().map(|(keyspace, [bytes, nodes])| (keyspace, bytes / nodes)).collect();
+        }
+    }
+}
+
+fn add(sums: &mut BTreeMap<u64, [u64; 2]>, id: u64, more: [u64; 2]) {
+    let sum = sums.entry(id).or_default();
+    *sum = [sum[0].saturating_add(more[0]), sum[1].saturating_add(more[1])];
+}
+
+fn larger(one: QuotaDemand, other: QuotaDemand) -> QuotaDemand {
+    [one[0].max(other[0]), one[1].max(other[1])]
+}

@@ -1,0 +1,119 @@
+//! What a shard has done in each of the last seconds: its requests, and the core, disk and links that they waited for.
+
+use core::cmp::Reverse;
+use core::time::Duration;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use rondo_driver::clients::ClientSecond;
+use rondo_driver::clients::limits::SECONDS_KEPT;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::now::Instant;
+
+use crate::limits::{LATE_PEERS_KEPT, SECOND};
+use crate::shard::reactor::Reactor;
+use crate::shard::slow_requests;
+
+#[derive(Clone, Debug)]
+pub struct ShardSecond {
+    pub clients: Arc<ClientSecond>,
+    pub work: ShardWork,
+    /// The peers whose messages were most late, and by how much.
+    pub late_peers: Vec<(NodeId, Duration)>,
+}
+
+/// Amounts of work and waiting, in one second or in several.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ShardWork {
+    /// The time in which the executor ran.
+    pub running: Duration,
+    /// The time in which it was ready to run, while another thread had its core.
+    pub waiting: Duration,
+    pub commits: u64,
+    pub commit_time: Duration,
+    pub log_bytes: u64,
+    pub reads: u64,
+    pub read_time: Duration,
+    pub repair_bytes: u64,
+    /// The time for which a backlog of checkpoints or compaction has delayed the log.
+    pub throttled: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Seconds {
+    /// Oldest first.
+    kept: VecDeque<Arc<ShardSecond>>,
+    /// The work up to the end of the last second.
+    total: ShardWork,
+}
+
+impl ShardWork {
+    #[must_use]
+    pub fn and(self, other: ShardWork) -> ShardWork {
+        self.combined(other, u64::saturating_add, Duration::saturating_add)
+    }
+
+    fn combined(
+        self,
+        other: ShardWork,
+        count: fn(u64, u64) -> u64,
+        time: fn(Duration, Duration) -> Duration,
+    ) -> ShardWork {
+        ShardWork {
+            running: time(self.running, other.running),
+            waiting: time(self.waiting, other.waiting),
+            commits: count(self.commits, other.commits),
+            commit_time: time(self.commit_time, other.commit_time),
+            log_bytes: count(self.log_bytes, other.log_bytes),
+            reads: count(self.reads, other.reads),
+            read_time: time(self.read_time, other.read_time),
+            repair_bytes: count(self.repair_bytes, other.repair_bytes),
+            throttled: time(self.throttled, other.throttled),
+        }
+    }
+}
+
+impl Seconds {
+    /// The seconds that have ended after `time`, newest first.
+    pub(crate) fn after(&self, time: Instant) -> Vec<Arc<ShardSecond>> {
+        self.kept.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
+    }
+}
+
+impl Reactor {
+    /// Ends the current second if it has lasted that long, and logs its slow requests.
+    pub(crate) fn end_second_if_due(&mut self) {
+        let now = self.now.instant;
+        if now - self.seconds.kept.back().map_or(Instant(0), |last| last.clients.ended) < SECOND {
+            return;
+        }
+        let clients = self.clients.end_second(now);
+        slow_requests::log(self.index, &clients.slow, self.tuning.slow_after);
+        let mut late_peers: Vec<_> = self.driver.take_link_delays(now).into_iter().collect();
+        late_peers.sort_by_key(|(_, delay)| Reverse(*delay));
+        late_peers.truncate(LATE_PEERS_KEPT);
+        late_peers.shrink_to_fit();
+        let total = self.total_work();
+        let before = core::mem::replace(&mut self.seconds.total, total);
+        let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
+        if self.seconds.kept.len() == SECONDS_KEPT {
+            self.seconds.kept.pop_front();
+        }
+        self.seconds.kept.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
+    }
+
+    fn total_work(&self) -> ShardWork {
+        let ([running, waiting], store) = (self.load.times().unwrap_or_default(), self.driver.counters());
+        ShardWork {
+            running,
+            waiting,
+            commits: self.counters.commit_latency.count(),
+            commit_time: self.counters.commit_latency.sum(),
+            log_bytes: store.wal_bytes,
+            reads: store.timed_reads,
+            read_time: Duration::from_micros(store.read_micros),
+            repair_bytes: self.driver.core().stats().repair_moved_bytes,
+            throttled: Duration::from_micros(store.writes_delayed_micros),
+        }
+    }
+}

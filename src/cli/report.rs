@@ -1,0 +1,45 @@
+//! What the commands that report on the whole cluster have in common.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Local};
+use indicatif::{HumanBytes, HumanCount};
+
+use super::text::key_text;
+use super::{Exit, eprint_line};
+use crate::admin_api::insight::{ShownKey, Unanswered};
+
+/// Names the members that are missing from a report. The exit code is 0 only for a complete one.
+pub(super) fn completeness(unanswered: &[Unanswered]) -> Exit {
+    for Unanswered { node, why } in unanswered {
+        eprint_line(format!("rondo: {node} is not included: {why}"));
+    }
+    if unanswered.is_empty() { Exit::Done } else { Exit::Refused }
+}
+
+pub(super) fn key_cell(key: &ShownKey) -> String {
+    key.printable().unwrap_or_else(|| "(hidden)".to_owned())
+}
+
+/// Formats a name that a client has chosen, so that it cannot control the terminal.
+pub(super) fn name_cell(name: &str) -> String {
+    if name.is_empty() { "-".to_owned() } else { key_text(name.as_bytes()) }
+}
+
+pub(super) fn count_cell(count: f64) -> String {
+    HumanCount(count.round() as u64).to_string()
+}
+
+pub(super) fn bytes_cell(bytes: f64) -> String {
+    HumanBytes(bytes.round() as u64).to_string()
+}
+
+pub(super) fn micros_cell(micros: u64) -> String {
+    format!("{:.1?}", Duration::from_micros(micros))
+}
+
+/// Formats a time in the local time zone, with a format of `strftime`.
+pub(super) fn time_cell(unix_ms: u64, format: &str) -> String {
+    let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
+    time.with_timezone(&Local).format(format).to_string()
+}

@@ -1,0 +1,106 @@
+//! Answers an operator's questions about the whole cluster: why it is slow, who uses it, which keys stand out, and who
+//! has changed it.
+//!
+//! operator ──► any member ──[`questions`]──► each member, about itself ──► merged report
+//!
+//! No member collects data about another until it is asked, so an idle admin port costs nothing. Each module here has
+//! both halves of one report: a member's answer, and the merge. [`crate::admin`] serves the reports.
+
+pub(crate) mod big_keys;
+pub(crate) mod clients;
+pub(crate) mod commands;
+mod diagnosis;
+mod evidence;
+pub(crate) mod hot_keys;
+pub(crate) mod load;
+mod questions;
+mod shown_key;
+pub(crate) mod slow;
+pub(crate) mod trend;
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rondo_shards::limits::SECOND;
+use rondo_shards::{Node, NodeConfig};
+
+use crate::admin_api::insight::{NodeReload, ReloadReport};
+use crate::api::RestTotals;
+use crate::jobs::Jobs;
+use crate::limits::TREND_INTERVAL;
+use crate::live_settings::LiveSettings;
+use crate::page::Memory;
+use crate::supervisor::Lifecycle;
+use commands::CommandRecord;
+use questions::{Answers, Question};
+pub(crate) use shown_key::MayRead;
+
+/// What this node knows about itself beside the state of its shards.
+pub(crate) struct Insight {
+    jobs: Arc<Jobs>,
+    rest: Arc<RestTotals>,
+    /// `None` in tests without a node.
+    settings: Option<Arc<LiveSettings>>,
+    pub(crate) commands: CommandRecord,
+    memory: Mutex<Memory>,
+    trend: Mutex<trend::Trend>,
+    search: Mutex<Option<Arc<big_keys::Search>>>,
+}
+
+impl Insight {
+    pub(crate) fn new(jobs: Arc<Jobs>, rest: Arc<RestTotals>, settings: Option<Arc<LiveSettings>>) -> Insight {
+        let (commands, memory, trend, search) = Default::default();
+        Insight { jobs, rest, settings, commands, memory, trend, search }
+    }
+
+    /// The node's recent samples and events. Lock it after [`Lifecycle::with_node`], never before.
+    pub(crate) fn memory(&self) -> MutexGuard<'_, Memory> {
+        locked(&self.memory)
+    }
+
+    /// Loads the record of commands, and starts the thread that takes samples until the node stops.
+    pub(crate) fn start(self: Arc<Insight>, lifecycle: Arc<Lifecycle>, config: &NodeConfig) -> io::Result<()> {
+        self.commands.open(config.data.clone(), config.keyring());
+        let sample = move || {
+            for second in 0.. {
+                std::thread::sleep(SECOND);
+                if lifecycle.with_node(|node| self.each_second(node, second)).is_none() {
+                    break;
+                }
+            }
+        };
+        std::thread::Builder::new().name("insight".to_owned()).spawn(sample).map(drop)
+    }
+
+    fn each_second(&self, node: &Node, second: u64) {
+        self.rest.callers.end_second();
+        commands::record_first_uses(self, node);
+        if second % TREND_INTERVAL.as_secs() == TREND_INTERVAL.as_secs() - 1 {
+            trend::sample(self, node);
+        }
+        // The first comparison waits for the links of a node that has just started.
+        if second % TREND_INTERVAL.as_secs() == 5 {
+            commands::compare_with_one(self, node, second / TREND_INTERVAL.as_secs());
+        }
+    }
+
+    /// Makes all members read their settings again.
+    pub(crate) fn reload_all(&self, node: &Node) -> ReloadReport {
+        let Answers { of, unanswered } = self.ask_all::<NodeReload>(node, &Question::Reload);
+        ReloadReport { nodes: of.into_iter().map(|(_, reload)| reload).collect(), unanswered }
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Rounds to three decimals, which is as precise as the rates and shares are.
+pub(crate) fn rounded(number: f64) -> f64 {
+    (number * 1000.0).round() / 1000.0
+}
+
+/// Returns `part / whole`, or 0 if `whole` is 0.
+fn share(part: f64, whole: f64) -> f64 {
+    if 0.0 < whole { part / whole } else { 0.0 }
+}

@@ -1,0 +1,159 @@
+//! Quotas and suspensions on a cluster, through each protocol. The simulator checks how exactly a rate holds.
+
+use rondo_client::{Operation, Options};
+use rondo_protocol::wire::quota::QuotaRefusal;
+use serde_json::json;
+use tonic::Code;
+
+use crate::released::{released, unpack_program};
+use crate::support::account::patient;
+use crate::support::grpc::messages::GetRequest;
+use crate::support::grpc::{Ended, Grpc};
+use crate::support::http::Http;
+use crate::support::users::{User, ask};
+use crate::support::{TestCluster, TestNode, eventually, metric};
+
+const RONDO: &str = env!("CARGO_BIN_EXE_rondo");
+
+fn grpc_get(node: &TestNode, user: &User) -> Ended {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
+        let mut grpc = Grpc::connect(node.http).await;
+        grpc.headers.insert("authorization", user.basic().parse().expect("it is ASCII"));
+        grpc.call("Get", &GetRequest { keyspace: "default".to_owned(), key: "k".into(), ..GetRequest::default() }).await
+    })
+}
+
+/// Repeats `attempt` until it returns something.
+fn first<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+    let mut found = None;
+    assert!(eventually(|| {
+        found = attempt();
+        found.is_some()
+    }));
+    found.expect("it was found")
+}
+
+#[test]
+fn each_protocol_refuses_a_user_over_its_quota_and_says_when_to_come_back() {
+    let cluster = TestCluster::start(3, 1);
+    let [shop, mail] = ["shop", "mail"].map(|name| User::create(&cluster, name, &["--write", "*"]));
+    let [n0, n1, n2] = cluster.nodes() else { panic!("three nodes") };
+    ask(n0, &["quota", "set", "--user", "shop", "--requests", "1"]);
+    let listed =
+        json!([{ "name": "shop", "requests_per_second": 1, "bytes_per_second": 1 << 20, "is_suspended": false }]);
+    assert_eq!(ask(n1, &["quota", "set", "--user", "shop", "--bytes", "1MiB"])["users"], listed);
+
+    let mut http = Http::connect(n1.http);
+    let refused =
+        first(|| Some(shop.http(&mut http, "GET /v1/kv/default/k", b"")).filter(|answer| answer.status == 429));
+    assert_eq!((refused.header("retry-after"), &refused.json()["title"]), (Some("1"), &json!("over quota")));
+    let refused = first(|| Some(grpc_get(n2, &shop).status).filter(|status| status.code() == Code::ResourceExhausted));
+    let delay = refused.metadata().get("grpc-retry-pushback-ms").and_then(|delay| delay.to_str().ok()?.parse().ok());
+    assert!(delay.is_some_and(|millis: u64| (50..=1000).contains(&millis)), "{refused:?}");
+    first(|| shop.redis(n0, "GET k\nGET k\nGET k").contains("quota").then_some(()));
+    let (client, gets) = (shop.connect(&cluster), || (0..20).map(|key| Operation::get(format!("k{key}"))).collect());
+    let hasty = Options::new().timeout(std::time::Duration::from_millis(500));
+    let refusal = first(|| client.batch(gets(), &hasty).into_iter().find_map(|result| result.err()?.quota()));
+    assert!(matches!(refusal, QuotaRefusal::Rate { .. }), "{refusal:?}");
+
+    assert!(mail.connect(&cluster).batch(gets(), &patient()).iter().all(Result::is_ok), "other users are served");
+    assert!(eventually(|| 0.0 < metric(n1.admin, "rondo_user_over_quota_total")));
+    ask(n2, &["quota", "set", "--user", "shop", "--requests", "none", "--bytes", "none"]);
+    assert_eq!(ask(n0, &["quota", "list"]), json!({ "users": [], "keyspaces": [] }));
+    assert!(client.batch(gets(), &patient()).iter().all(Result::is_ok));
+}
+
+#[test]
+fn a_suspended_user_is_refused_everywhere_also_after_a_restart_and_resumes_with_its_rights() {
+    let mut cluster = TestCluster::start(1, 2);
+    let ops = User::create(&cluster, "ops", &["--all-rights"]);
+    let admin = cluster.nodes()[0].admin.to_string();
+    assert_eq!(ops.run(RONDO, &["user", "suspend", "ops", "--admin", &admin]).status.code(), Some(3), "not itself");
+    ask(&cluster.nodes()[0], &["user", "suspend", "ops"]);
+    cluster.node(0).kill();
+    cluster.node(0).restart();
+    let (node, client) = (&cluster.nodes()[0], ops.connect(&cluster));
+    assert_eq!(
+        client.put("k", "v", &Options::new()).expect_err("it is refused").quota(),
+        Some(QuotaRefusal::Suspended)
+    );
+    let answer = ops.http(&mut Http::connect(node.http), "GET /v1/kv/default/k", b"");
+    assert_eq!((answer.status, &answer.json()["title"]), (403, &json!("suspended")));
+    assert_eq!(grpc_get(node, &ops).status.code(), Code::PermissionDenied);
+    assert!(ops.redis(node, "GET k").contains("suspended"));
+    let resumed = ops.run(RONDO, &["user", "resume", "ops", "--admin", &admin]);
+    assert!(String::from_utf8_lossy(&resumed.stderr).contains("suspended"), "{resumed:?}");
+    ask(node, &["user", "resume", "ops"]);
+    client.put("k", "v", &patient()).expect("the same connection is served again");
+    for wrong in [&["user", "suspend", "nobody"][..], &["quota", "set", "--keyspace", "nowhere", "--size", "1GB"]] {
+        assert_eq!(node.order(wrong).status.code(), Some(3), "{wrong:?}");
+    }
+    for wrong in
+        [&["--user", "ops"][..], &["--user", "ops", "--size", "1GB"], &["--keyspace", "carts", "--requests", "5"], &[]]
+    {
+        assert_eq!(node.order(&[&["quota", "set"], wrong].concat()).status.code(), Some(2), "{wrong:?}");
+    }
+}
+
+#[test]
+fn a_full_keyspace_takes_deletes_and_then_puts_again() {
+    let cluster = TestCluster::start(3, 1);
+    let (client, node) = (cluster.connect(), &cluster.nodes()[1]);
+    ask(node, &["quota", "set", "--keyspace", "default", "--size", "200KiB"]);
+    let keys = || (0..100).map(|key| format!("k{key}"));
+    client.batch(keys().map(|key| Operation::put(key, vec![7; 10_000])).collect(), &patient());
+    assert_eq!(first(|| client.put("more", "v", &Options::new()).err()?.quota()), QuotaRefusal::KeyspaceFull);
+    let mut http = Http::connect(node.http);
+    let refused = first(|| Some(http.ask("PUT /v1/kv/default/more", "", b"v")).filter(|answer| answer.status == 507));
+    assert_eq!(refused.header("retry-after"), Some("10"));
+    assert!(String::from_utf8_lossy(&node.order(&["quota", "list"]).stdout).contains("full"));
+    client.put("other", "v", &patient().keyspace("carts")).expect("other keyspaces have space");
+    assert!(client.batch(keys().map(Operation::delete).collect(), &patient()).iter().all(Result::is_ok));
+    first(|| client.put("more", "v", &Options::new()).ok());
+}
+
+#[test]
+fn a_backup_of_the_cluster_brings_the_quotas_back() {
+    let (old, new) = (TestCluster::start(1, 1), TestCluster::start(1, 1));
+    User::create(&old, "shop", &["--write", "*"]);
+    old.put("k", "v");
+    let (node, place) = (&old.nodes()[0], old.directory.path().join("backups").display().to_string());
+    ask(node, &["quota", "set", "--user", "shop", "--requests", "70"]);
+    ask(node, &["quota", "set", "--keyspace", "default", "--size", "1"]);
+    ask(node, &["backup", "create", "--cluster", "--to", &place]);
+    let restored = new.rondo(&["backup", "restore", &place, "latest", "--cluster"]);
+    assert!(restored.status.success(), "{restored:?}");
+    let quotas = ask(&new.nodes()[0], &["quota", "list"]);
+    assert_eq!(
+        (&quotas["users"][0]["requests_per_second"], &quotas["keyspaces"][0]["bytes_max"]),
+        (&json!(70), &json!(1))
+    );
+    assert_eq!(new.rondo(&["get", "k"]).stdout, b"v");
+}
+
+#[test]
+#[ignore = "second tier: unpacks the released programs"]
+fn released_clients_wait_for_a_quota_and_report_a_suspension() {
+    let cluster = TestCluster::start(1, 1);
+    let (node, address) = (&cluster.nodes()[0], cluster.addresses().remove(0));
+    for commit in ["6621e0e", "3fa44d23", "a295e246"] {
+        let Some(folder) = released(commit) else { return };
+        let program = unpack_program(&folder, cluster.directory.path());
+        let put = || {
+            std::process::Command::new(&program).args(["put", "k", "v", "--addr", &address]).output().expect("it runs")
+        };
+        let socket = cluster.directory.path().join("n0/admin.sock").display().to_string();
+        let order =
+            |words: &[&str]| assert!(crate::support::rondo(&[words, &["--admin", &socket]].concat()).status.success());
+        order(&["quota", "set", "--user", "anonymous", "--requests", "4"]);
+        let refused = metric(node.admin, "rondo_user_over_quota_total");
+        first(|| {
+            let output = put();
+            assert!(output.status.success() || output.status.code() == Some(3), "{commit}: {output:?}");
+            (output.status.success() && refused < metric(node.admin, "rondo_user_over_quota_total")).then_some(())
+        });
+        order(&["user", "suspend", "anonymous"]);
+        assert_eq!(put().status.code(), Some(3), "{commit}");
+        order(&["user", "resume", "anonymous"]);
+    }
+}
