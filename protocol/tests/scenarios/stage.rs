@@ -6,6 +6,9 @@
 //! key k [in sib] on n1 n2 n3        names a key whose preference list begins so (keyspaces: lww, sib, both N = 3)
 //! object old k v=1 at -500 [by n2] [until 200]   names a version written 500 ms ago, which expires in 200 ms
 //! client A put k v=1 w=2 [ttl=500 timeout=100 ago=50 quorum=sloppy context=old|stored|garbage|future]   (get, delete likewise)
+//! client A list k                   lists the keys from k on
+//! scanned                           answers the oldest scan of a key listing: no keys
+//! n2 listed nothing|Busy            answers the last key listing request to n2
 //! roll call A k                     what does each replica hold?
 //! loaded k nothing|stored|unreadable|<object>   answers the oldest load of k; `stored` is the last append
 //! lost k                            what was stored around k is gone
@@ -21,7 +24,7 @@
 //! stats late_answers=1
 //! ```
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -31,6 +34,7 @@ use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
 use rondo_protocol::deadline::Deadline;
 use rondo_protocol::effect::{Effect, Effects, Record};
 use rondo_protocol::event::{DiskState, Event, LoadResult, ScannedPage};
+use rondo_protocol::key_list::replica::{HeldKeys, KeyAnswer};
 use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, SiblingKind};
@@ -65,6 +69,10 @@ pub(crate) struct Stage {
     loads: HashMap<String, Vec<Ticket>>,
     /// Tickets of messages in their order, by node and key.
     sent: HashMap<(String, String), Vec<Ticket>>,
+    /// Tickets of the unanswered scans of key listings.
+    key_scans: VecDeque<Ticket>,
+    /// The ticket of the last key listing request, by node.
+    listings: HashMap<String, Ticket>,
     stored: HashMap<String, (EncodedObject, Lsn)>,
     clocks: HashMap<String, i64>,
     epochs: HashMap<String, u64>,
@@ -87,6 +95,8 @@ impl Default for Stage {
             requests: Vec::new(),
             loads: HashMap::new(),
             sent: HashMap::new(),
+            key_scans: VecDeque::new(),
+            listings: HashMap::new(),
             stored: HashMap::new(),
             clocks: HashMap::new(),
             epochs: HashMap::new(),
@@ -150,6 +160,10 @@ impl Stage {
                 let ticket = loads.ok_or("nothing is being loaded")?.remove(0);
                 let found = self.found(key, what)?;
                 self.deliver(Event::Loaded { ticket, found })
+            }
+            ["scanned"] => {
+                let ticket = self.key_scans.pop_front().ok_or("no keys are being scanned")?;
+                self.deliver(Event::Scanned { ticket, page: ScannedPage::default() })
             }
             ["roll", "call", name, key] => {
                 let origin = Origin(self.requests.len() as u64, 0);
@@ -217,6 +231,14 @@ impl Stage {
                     Err(_) => DataReply::Refused { refusal: refusal(what)?, retry_after: None },
                 };
                 self.send_message(node, PeerMessage::Forwarded { ticket, reply })
+            }
+            [node, "listed", what] => {
+                let ticket = *self.listings.get(node).ok_or("nothing was sent there")?;
+                let answer = match what {
+                    "nothing" => KeyAnswer::Held(HeldKeys::default()),
+                    word => KeyAnswer::Refused(refusal(word)?),
+                };
+                self.send_message(node, PeerMessage::KeysListed { ticket, answer })
             }
             [node, "finds", key, "behind", holder] => {
                 self.send_message(node, PeerMessage::Stale { key: self.key(key)?, holder: NodeId::of_name(holder) })
@@ -292,6 +314,9 @@ impl Stage {
                 Effect::Append { lsn, record: Record::Object { key, object } } => {
                     self.stored.insert(self.key_name(key.key()), (object, lsn));
                 }
+                Effect::Send { to, message: PeerMessage::ListKeys { ticket, .. }, .. } => {
+                    self.listings.insert(self.node_name(to.node), ticket);
+                }
                 Effect::Send { to, message, .. } => {
                     let (ticket, key) = match message {
                         PeerMessage::Replicate { ticket, key, .. } | PeerMessage::Fetch { ticket, key, .. } => {
@@ -303,6 +328,7 @@ impl Stage {
                     let place = (self.node_name(to.node), self.key_name(key.key()));
                     self.sent.entry(place).or_default().push(ticket);
                 }
+                Effect::Scan { ticket, keyspace: Some(_), .. } => self.key_scans.push_back(ticket),
                 Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => scans.push(ticket),
                 Effect::Append { .. }
                 | Effect::Reply { .. }
@@ -462,6 +488,7 @@ impl Stage {
             "get" => Ok(DataRequest::Get { key, options }),
             "put" => Ok(DataRequest::Put { key, options, context, value }),
             "delete" => Ok(DataRequest::Delete { key, options, context }),
+            "list" => Ok(DataRequest::ListKeys { from: key, options, prefix: Bytes::new(), keys_max: 10 }),
             _ => Err(format!("no request {verb}")),
         }
     }
@@ -551,7 +578,7 @@ fn refusal(word: &str) -> Played<Refusal> {
 /// True for repair traffic. Scenarios ignore it: it is continuous, and they test requests.
 fn is_healing(effect: &Effect) -> bool {
     match effect {
-        Effect::Scan { .. } | Effect::Healed { .. } => true,
+        Effect::Scan { keyspace: None, .. } | Effect::Healed { .. } => true,
         Effect::Send { message, .. } => {
             matches!(
                 message,

@@ -75,6 +75,7 @@ impl Names<'_> {
             },
             PeerMessage::Forwarded { reply, .. } => format!("forwarded {}", self.reply(reply)),
             PeerMessage::Stale { key, holder } => format!("stale {} {}", (self.key)(key.key()), (self.node)(*holder)),
+            PeerMessage::ListKeys { .. } => "list-keys".to_owned(),
             PeerMessage::Missed => "missed".to_owned(),
             PeerMessage::HintsHeld { bytes, .. } => format!("hints-held {bytes}"),
             other => format!("{other:?}"),
@@ -96,10 +97,8 @@ impl Names<'_> {
             DataReply::Refused { refusal, retry_after: None } => format!("refused {refusal:?}"),
             DataReply::Refused { refusal, retry_after: Some(_) } => format!("refused {refusal:?} for-now"),
             DataReply::Unknown { receipt } => format!("unknown {}", by(receipt)),
-            DataReply::Edited { .. }
-            | DataReply::Watched { .. }
-            | DataReply::Keys { .. }
-            | DataReply::PeerTooOld { .. } => format!("{reply:?}"),
+            DataReply::Keys { keys, .. } => format!("keys {}", keys.len()),
+            DataReply::Edited { .. } | DataReply::Watched { .. } | DataReply::PeerTooOld { .. } => format!("{reply:?}"),
         }
     }
 }
