@@ -80,7 +80,25 @@ pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ticket in cx.state.clock.take_waiting() {
         match operations.get_mut(ticket) {
             Some(Operation::Register(_)) => register::woken(ticket, operations, cx),
-            Some(_) | None => begin(ticket, operations, cx),
+            Some(Operation::Put(_) | Operation::Merge(_) | Operation::Voting(_)) => begin(ticket, operations, cx),
+            Some(
+                Operation::Get(_)
+                | Operation::Held(_)
+                | Operation::Forward(_)
+                | Operation::ServeFetch(_)
+                | Operation::KeyLoad(_)
+                | Operation::Pull(_)
+                | Operation::StoreScan(_)
+                | Operation::ReadRepair(_)
+                | Operation::KeyInspection(_)
+                | Operation::KeyList(_)
+                | Operation::KeyScan(_)
+                | Operation::Outstanding(_)
+                | Operation::WriteBack(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => {}
         }
     }
 }
@@ -92,7 +110,22 @@ fn writer(ticket: Ticket, operations: &mut InFlight) -> Option<(&ObjectKey, bool
         Operation::Put(put) => put.wants(),
         Operation::Merge(merge) => Some((merge.key(), true)),
         Operation::Voting(voting) => Some((voting.key(), true)),
-        _ => None,
+        Operation::Get(_)
+        | Operation::Held(_)
+        | Operation::Forward(_)
+        | Operation::ServeFetch(_)
+        | Operation::KeyLoad(_)
+        | Operation::Pull(_)
+        | Operation::StoreScan(_)
+        | Operation::ReadRepair(_)
+        | Operation::KeyInspection(_)
+        | Operation::KeyList(_)
+        | Operation::KeyScan(_)
+        | Operation::Register(_)
+        | Operation::Outstanding(_)
+        | Operation::WriteBack(_)
+        | Operation::WatchLoad(_)
+        | Operation::FeedScan(_) => None,
     }
 }
 
@@ -115,7 +148,25 @@ fn apply(ticket: Ticket, current: Option<&mut LoadResult>, operations: &mut InFl
         Some(Operation::Put(put)) => put.apply(ticket, current, cx),
         Some(Operation::Merge(merge)) => merge.apply(ticket, current, cx),
         Some(Operation::Voting(voting)) => voting.apply(ticket, current, cx),
-        Some(_) | None => return,
+        Some(
+            Operation::Get(_)
+            | Operation::Held(_)
+            | Operation::Forward(_)
+            | Operation::ServeFetch(_)
+            | Operation::KeyLoad(_)
+            | Operation::Pull(_)
+            | Operation::StoreScan(_)
+            | Operation::ReadRepair(_)
+            | Operation::KeyInspection(_)
+            | Operation::KeyList(_)
+            | Operation::KeyScan(_)
+            | Operation::Register(_)
+            | Operation::Outstanding(_)
+            | Operation::WriteBack(_)
+            | Operation::WatchLoad(_)
+            | Operation::FeedScan(_),
+        )
+        | None => return,
     };
     operations.settle(ticket, progress);
 }

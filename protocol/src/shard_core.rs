@@ -105,14 +105,53 @@ impl ShardCore {
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
             Event::PeerTooOld { ticket, peer } => match operations.get_mut(ticket) {
                 Some(Operation::Pull(_)) => pull::peer_too_old(ticket, peer, operations, cx),
-                Some(_) | None => key_list::peer_too_old(ticket, peer, operations, cx),
+                Some(Operation::KeyList(_)) => key_list::peer_too_old(ticket, peer, operations, cx),
+                Some(
+                    Operation::Get(_)
+                    | Operation::Put(_)
+                    | Operation::Held(_)
+                    | Operation::Forward(_)
+                    | Operation::ServeFetch(_)
+                    | Operation::Merge(_)
+                    | Operation::KeyLoad(_)
+                    | Operation::StoreScan(_)
+                    | Operation::ReadRepair(_)
+                    | Operation::KeyInspection(_)
+                    | Operation::KeyScan(_)
+                    | Operation::Register(_)
+                    | Operation::Outstanding(_)
+                    | Operation::Voting(_)
+                    | Operation::WriteBack(_)
+                    | Operation::WatchLoad(_)
+                    | Operation::FeedScan(_),
+                )
+                | None => {}
             },
             Event::Loaded { ticket, found } => loaded(ticket, found, operations, cx),
             Event::Scanned { ticket, page } => {
                 match operations.get_mut(ticket) {
                     Some(Operation::KeyScan(_)) => held_keys::scanned(ticket, page, operations, cx),
                     Some(Operation::FeedScan(_)) => crate::watch::feed::scan::scanned(ticket, page, operations, cx),
-                    Some(_) | None => store_scan::scanned(ticket, page, operations, cx),
+                    Some(Operation::StoreScan(_)) => store_scan::scanned(ticket, page, operations, cx),
+                    Some(
+                        Operation::Get(_)
+                        | Operation::Put(_)
+                        | Operation::Held(_)
+                        | Operation::Forward(_)
+                        | Operation::ServeFetch(_)
+                        | Operation::Merge(_)
+                        | Operation::KeyLoad(_)
+                        | Operation::Pull(_)
+                        | Operation::ReadRepair(_)
+                        | Operation::KeyInspection(_)
+                        | Operation::KeyList(_)
+                        | Operation::Register(_)
+                        | Operation::Outstanding(_)
+                        | Operation::Voting(_)
+                        | Operation::WriteBack(_)
+                        | Operation::WatchLoad(_),
+                    )
+                    | None => {}
                 }
                 repair::proceed(operations, cx);
             }
@@ -517,7 +556,26 @@ fn deliver(
                 let progress = write_back.replicated((peer.node, epoch), outcome, cx);
                 operations.settle(ticket, progress);
             }
-            Some(_) | None => cx.state.stats.late_answers += 1,
+            Some(
+                Operation::Get(_)
+                | Operation::Held(_)
+                | Operation::Forward(_)
+                | Operation::ServeFetch(_)
+                | Operation::Merge(_)
+                | Operation::KeyLoad(_)
+                | Operation::Pull(_)
+                | Operation::StoreScan(_)
+                | Operation::ReadRepair(_)
+                | Operation::KeyInspection(_)
+                | Operation::KeyList(_)
+                | Operation::KeyScan(_)
+                | Operation::Register(_)
+                | Operation::Outstanding(_)
+                | Operation::Voting(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => cx.state.stats.late_answers += 1,
         },
         PeerMessage::Fetched { ticket, answer } => match operations.get_mut(ticket) {
             Some(Operation::Get(get)) => {
@@ -529,7 +587,25 @@ fn deliver(
                 let progress = call.on_answer(ticket, peer.node, Some(answer), cx);
                 operations.settle(ticket, progress);
             }
-            Some(_) | None => cx.state.stats.late_answers += 1,
+            Some(
+                Operation::Put(_)
+                | Operation::Held(_)
+                | Operation::Forward(_)
+                | Operation::ServeFetch(_)
+                | Operation::Merge(_)
+                | Operation::KeyLoad(_)
+                | Operation::Pull(_)
+                | Operation::StoreScan(_)
+                | Operation::KeyList(_)
+                | Operation::KeyScan(_)
+                | Operation::Register(_)
+                | Operation::Outstanding(_)
+                | Operation::Voting(_)
+                | Operation::WriteBack(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => cx.state.stats.late_answers += 1,
         },
         PeerMessage::Forwarded { ticket, reply } => forward::answered(ticket, peer.node, reply, operations, cx),
         PeerMessage::RegRead { ticket, key, is_whole } => {
@@ -618,7 +694,23 @@ fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: 
         Some(Operation::KeyInspection(call)) => call.loaded(ticket, found, cx),
         Some(Operation::WatchLoad(_)) => return watch::loaded(ticket, &found, operations, cx),
         Some(Operation::KeyLoad(_)) => return key_queue::loaded(ticket, found, operations, cx),
-        Some(_) | None => {
+        Some(
+            Operation::Put(_)
+            | Operation::Held(_)
+            | Operation::Forward(_)
+            | Operation::Merge(_)
+            | Operation::Pull(_)
+            | Operation::StoreScan(_)
+            | Operation::ReadRepair(_)
+            | Operation::KeyList(_)
+            | Operation::KeyScan(_)
+            | Operation::Register(_)
+            | Operation::Outstanding(_)
+            | Operation::Voting(_)
+            | Operation::WriteBack(_)
+            | Operation::FeedScan(_),
+        )
+        | None => {
             cx.state.stats.late_answers += 1;
             return;
         }

@@ -149,7 +149,19 @@ impl Operation {
             Operation::Voting(voting) => voting.refuse(refusal, cx),
             Operation::KeyScan(scan) => scan.refuse(refusal, cx),
             Operation::WriteBack(write_back) => write_back.refuse(refusal, cx),
-            _ => Progress::Waits,
+            Operation::Get(_)
+            | Operation::Held(_)
+            | Operation::Forward(_)
+            | Operation::KeyLoad(_)
+            | Operation::Pull(_)
+            | Operation::StoreScan(_)
+            | Operation::ReadRepair(_)
+            | Operation::KeyInspection(_)
+            | Operation::KeyList(_)
+            | Operation::Register(_)
+            | Operation::Outstanding(_)
+            | Operation::WatchLoad(_)
+            | Operation::FeedScan(_) => Progress::Waits,
         }
     }
 

@@ -122,6 +122,22 @@ fn end_if_replied(operation: &Operation, cx: &mut Context<'_>) -> Progress {
     match operation {
         Operation::Put(put) => put.end_if_replied(cx),
         Operation::Outstanding(change) => change.end(cx),
-        _ => Progress::Waits,
+        Operation::Get(_)
+        | Operation::Held(_)
+        | Operation::Forward(_)
+        | Operation::ServeFetch(_)
+        | Operation::Merge(_)
+        | Operation::KeyLoad(_)
+        | Operation::Pull(_)
+        | Operation::StoreScan(_)
+        | Operation::ReadRepair(_)
+        | Operation::KeyInspection(_)
+        | Operation::KeyList(_)
+        | Operation::KeyScan(_)
+        | Operation::Register(_)
+        | Operation::Voting(_)
+        | Operation::WriteBack(_)
+        | Operation::WatchLoad(_)
+        | Operation::FeedScan(_) => Progress::Waits,
     }
 }

@@ -159,7 +159,25 @@ pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
         Some(Operation::Get(get)) => Some(get.into_request()),
         Some(Operation::Put(put)) => put.into_request(),
         Some(Operation::Forward(forward)) => Some(forward.into_request()),
-        Some(_) | None => None,
+        Some(
+            Operation::Held(_)
+            | Operation::ServeFetch(_)
+            | Operation::Merge(_)
+            | Operation::KeyLoad(_)
+            | Operation::Pull(_)
+            | Operation::StoreScan(_)
+            | Operation::ReadRepair(_)
+            | Operation::KeyInspection(_)
+            | Operation::KeyList(_)
+            | Operation::KeyScan(_)
+            | Operation::Register(_)
+            | Operation::Outstanding(_)
+            | Operation::Voting(_)
+            | Operation::WriteBack(_)
+            | Operation::WatchLoad(_)
+            | Operation::FeedScan(_),
+        )
+        | None => None,
     };
     let Some((requesters, request)) = restarted else { return };
     for requester in requesters {

@@ -2,6 +2,8 @@
 //!
 //! This module finds the operations and removes those that end. Each operation's own module decides what the event
 //! means for it.
+//!
+//! Each match names all kinds of operations, so that a new kind does not compile until it is handled for each event.
 
 use core::num::NonZeroU16;
 
@@ -53,7 +55,19 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
                 pull::end(ticket, operations, cx);
                 continue;
             }
-            Some(_) | None => continue,
+            Some(
+                Operation::Held(_)
+                | Operation::Forward(_)
+                | Operation::KeyLoad(_)
+                | Operation::ReadRepair(_)
+                | Operation::KeyList(_)
+                | Operation::Register(_)
+                | Operation::Outstanding(_)
+                | Operation::WriteBack(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => continue,
         };
         operations.settle(ticket, progress);
     }
@@ -96,7 +110,19 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
                 pull::fail(ticket, operations, cx);
                 continue;
             }
-            Some(_) | None => continue,
+            Some(
+                Operation::Held(_)
+                | Operation::ServeFetch(_)
+                | Operation::Merge(_)
+                | Operation::KeyLoad(_)
+                | Operation::Pull(_)
+                | Operation::StoreScan(_)
+                | Operation::KeyScan(_)
+                | Operation::Voting(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => continue,
         };
         operations.settle(ticket, progress);
     }
@@ -119,7 +145,23 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
                 let progress = write_back.refuse(Refusal::EpochTooOld, cx);
                 operations.settle(ticket, progress);
             }
-            Some(_) | None => {}
+            Some(
+                Operation::Held(_)
+                | Operation::Forward(_)
+                | Operation::ServeFetch(_)
+                | Operation::Merge(_)
+                | Operation::KeyLoad(_)
+                | Operation::Pull(_)
+                | Operation::StoreScan(_)
+                | Operation::ReadRepair(_)
+                | Operation::KeyInspection(_)
+                | Operation::KeyScan(_)
+                | Operation::Outstanding(_)
+                | Operation::Voting(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => {}
         }
     }
 }
