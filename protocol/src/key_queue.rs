@@ -13,29 +13,16 @@
 //! Only the load takes time. An append is immediately visible to later loads, so the key is free again right after the
 //! append.
 
+pub(crate) mod load;
+
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::coordinator::register;
 use crate::event::LoadResult;
 use crate::limits::WRITERS_PER_KEY_MAX;
-use crate::ring::{ObjectKey, Token};
+use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
-
-/// A load of a key from the store that is in progress, and the writers that are waiting for it, in order of arrival.
-#[derive(Debug)]
-pub(crate) struct KeyLoad {
-    token: Token,
-    first: Ticket,
-    others: Vec<Ticket>,
-}
-
-impl KeyLoad {
-    /// The writer for which the load was started.
-    pub(crate) fn first(&self) -> Ticket {
-        self.first
-    }
-}
+use load::KeyLoad;
 
 /// Runs the write operation of `ticket` immediately, or queues it until its key is loaded.
 pub(crate) fn begin(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
@@ -72,35 +59,6 @@ pub(crate) fn loaded(load: Ticket, mut found: LoadResult, operations: &mut InFli
     cx.state.loading.remove(&token);
     apply(first, Some(&mut found), operations, cx);
     others.into_iter().for_each(|ticket| apply(ticket, Some(&mut found), operations, cx));
-}
-
-/// Retries the writes that got no timestamp because the hybrid clock had reached its persisted limit. Called when that
-/// limit has been raised, or when the disk starts refusing writes.
-pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
-    for ticket in cx.state.clock.take_waiting() {
-        match operations.get_mut(ticket) {
-            Some(Operation::Register(_)) => register::woken(ticket, operations, cx),
-            Some(Operation::Put(_) | Operation::Merge(_) | Operation::Voting(_)) => begin(ticket, operations, cx),
-            Some(
-                Operation::Get(_)
-                | Operation::Held(_)
-                | Operation::Forward(_)
-                | Operation::ServeFetch(_)
-                | Operation::KeyLoad(_)
-                | Operation::Pull(_)
-                | Operation::StoreScan(_)
-                | Operation::ReadRepair(_)
-                | Operation::KeyInspection(_)
-                | Operation::KeyList(_)
-                | Operation::KeyScan(_)
-                | Operation::Outstanding(_)
-                | Operation::WriteBack(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => {}
-        }
-    }
 }
 
 /// Returns the key that the write operation with the ID `ticket` writes, and whether the stored object must be loaded

@@ -8,50 +8,48 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 
-pub use crate::boot::Boot;
 use crate::causality::{ActorId, Hlc};
-use crate::coordinator;
 use crate::coordinator::clock_skew::ClockSkew;
 use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::durability::Durability;
-use crate::coordinator::flow::{self, Flow};
-use crate::coordinator::forward;
-pub use crate::coordinator::get::cover::CountedCover;
+use crate::coordinator::flow::state::Flow;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::coordinator::key_inspection;
-use crate::coordinator::key_list;
 use crate::coordinator::late_replicas::LateReplicas;
-use crate::coordinator::missed;
 use crate::coordinator::reach::Reach;
-use crate::coordinator::register;
 use crate::coordinator::shard_clock::ShardClock;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::shedding::Shedding;
-use crate::coordinator::wake;
-use crate::coordinator::write_back;
+use crate::coordinator::{answers, flow, forward, key_inspection, key_list, register, wake, write_back};
 use crate::effect::{Effect, Effects};
 use crate::event::{ClientRequest, Event, LoadResult};
 use crate::hot_keys::HotKeys;
-use crate::key_list::replica::{self as held_keys, KeyAsker};
-use crate::key_queue;
+use crate::key_list::replica as held_keys;
+use crate::key_list::scan::KeyAsker;
 use crate::limits::{COMPARE_PARTS_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
-use crate::register::Registers;
-use crate::register::acceptor::{self, Ask, Asker};
+use crate::register::voting::{Ask, Asker};
+use crate::register::{Registers, acceptor};
 use crate::repair::scheduler::Tally;
-use crate::repair::store_scan::PeerAsk;
-use crate::repair::{self, RepairState, Wounded, hints, order, pull, read_repair, store_scan, wounds};
-use crate::replica::{self, PeerRequest};
+use crate::repair::state::RepairState;
+use crate::repair::wounds::losses;
+use crate::repair::{Wounded, order, read_repair, store_scan};
+use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits, shard_of};
 use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
 use crate::view::ClusterView;
-use crate::watch::feed::serve::{self as feed, Feeds};
-use crate::watch::serve::{self as watch, Watches};
+use crate::watch::feed::feeds::Feeds;
+use crate::watch::feed::serve as feed;
+use crate::watch::serve as watch;
+use crate::watch::watches::Watches;
 use crate::wire::peer::{PeerMessage, Stamp};
+use crate::{coordinator, repair, replica};
+
+pub use crate::boot::Boot;
+pub use crate::coordinator::counted_cover::CountedCover;
 
 #[derive(Debug)]
 pub struct ShardCore {
@@ -103,66 +101,20 @@ impl ShardCore {
             Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
             Event::Changes(request) => crate::watch::begin(*request, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
-            Event::PeerTooOld { ticket, peer } => match operations.get_mut(ticket) {
-                Some(Operation::Pull(_)) => pull::peer_too_old(ticket, peer, operations, cx),
-                Some(Operation::KeyList(_)) => key_list::peer_too_old(ticket, peer, operations, cx),
-                Some(
-                    Operation::Get(_)
-                    | Operation::Put(_)
-                    | Operation::Held(_)
-                    | Operation::Forward(_)
-                    | Operation::ServeFetch(_)
-                    | Operation::Merge(_)
-                    | Operation::KeyLoad(_)
-                    | Operation::StoreScan(_)
-                    | Operation::ReadRepair(_)
-                    | Operation::KeyInspection(_)
-                    | Operation::KeyScan(_)
-                    | Operation::Register(_)
-                    | Operation::Outstanding(_)
-                    | Operation::Voting(_)
-                    | Operation::WriteBack(_)
-                    | Operation::WatchLoad(_)
-                    | Operation::FeedScan(_),
-                )
-                | None => {}
-            },
-            Event::Loaded { ticket, found } => loaded(ticket, found, operations, cx),
+            Event::PeerTooOld { ticket, peer } => answers::peer_too_old(ticket, peer, operations, cx),
+            Event::Loaded { ticket, found } => answers::loaded(ticket, found, operations, cx),
             Event::Scanned { ticket, page } => {
-                match operations.get_mut(ticket) {
-                    Some(Operation::KeyScan(_)) => held_keys::scanned(ticket, page, operations, cx),
-                    Some(Operation::FeedScan(_)) => crate::watch::feed::scan::scanned(ticket, page, operations, cx),
-                    Some(Operation::StoreScan(_)) => store_scan::scanned(ticket, page, operations, cx),
-                    Some(
-                        Operation::Get(_)
-                        | Operation::Put(_)
-                        | Operation::Held(_)
-                        | Operation::Forward(_)
-                        | Operation::ServeFetch(_)
-                        | Operation::Merge(_)
-                        | Operation::KeyLoad(_)
-                        | Operation::Pull(_)
-                        | Operation::ReadRepair(_)
-                        | Operation::KeyInspection(_)
-                        | Operation::KeyList(_)
-                        | Operation::Register(_)
-                        | Operation::Outstanding(_)
-                        | Operation::Voting(_)
-                        | Operation::WriteBack(_)
-                        | Operation::WatchLoad(_),
-                    )
-                    | None => {}
-                }
+                answers::scanned(ticket, page, operations, cx);
                 repair::proceed(operations, cx);
             }
-            Event::Wounded { ranges } => wounds::found(&ranges, operations, cx),
+            Event::Wounded { ranges } => losses::found(&ranges, operations, cx),
             Event::Exported { ticket, records, next } => store_scan::exported(ticket, (records, next), operations, cx),
             Event::Ingested { is_whole, imported } => {
                 repair::ingested(is_whole, imported, operations, cx);
                 watch::restart_all(operations, cx);
             }
             Event::Ordered { order } => order::execute(&order, operations, cx),
-            Event::Damaged { ranges, keys } => wounds::met(&ranges, keys, operations, cx),
+            Event::Damaged { ranges, keys } => losses::met(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);
                 cx.state.feeds.timeline.advance(now.wall, upto);
@@ -186,7 +138,7 @@ impl ShardCore {
                 repair::proceed(operations, cx);
             }
             Event::ViewChanged { view } => {
-                missed::epoch_ends(operations, cx);
+                wake::epoch_ends(operations, cx);
                 cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
                 let before = core::mem::replace(&mut cx.state.view, view);
                 cx.state.clock.pass(cx.state.view.sweeps.latest.time);
@@ -472,7 +424,7 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
         register::finish_event(operations, cx);
     }
     write_back::finish_event(operations, cx);
-    missed::finish_event(operations, cx);
+    wake::end_cut_short(operations, cx);
     repair::finish_event(operations, cx);
     watch::finish_event(cx);
     feed::finish_event(operations, cx);
@@ -547,66 +499,10 @@ fn deliver(
         PeerMessage::Forward { ticket, request } => {
             coordinator::forwarded_request(question(ticket), *request, operations, cx);
         }
-        PeerMessage::Replicated { ticket, outcome } => match operations.get_mut(ticket) {
-            Some(Operation::Put(put)) => {
-                let progress = put.replicated(ticket, (peer.node, epoch), outcome, cx);
-                operations.settle(ticket, progress);
-            }
-            Some(Operation::WriteBack(write_back)) => {
-                let progress = write_back.replicated((peer.node, epoch), outcome, cx);
-                operations.settle(ticket, progress);
-            }
-            Some(
-                Operation::Get(_)
-                | Operation::Held(_)
-                | Operation::Forward(_)
-                | Operation::ServeFetch(_)
-                | Operation::Merge(_)
-                | Operation::KeyLoad(_)
-                | Operation::Pull(_)
-                | Operation::StoreScan(_)
-                | Operation::ReadRepair(_)
-                | Operation::KeyInspection(_)
-                | Operation::KeyList(_)
-                | Operation::KeyScan(_)
-                | Operation::Register(_)
-                | Operation::Outstanding(_)
-                | Operation::Voting(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => cx.state.stats.late_answers += 1,
-        },
-        PeerMessage::Fetched { ticket, answer } => match operations.get_mut(ticket) {
-            Some(Operation::Get(get)) => {
-                let progress = get.fetched(ticket, (peer.node, epoch), answer, cx);
-                operations.settle(ticket, progress);
-            }
-            Some(Operation::ReadRepair(_)) => read_repair::fetched(ticket, (peer.node, epoch), answer, operations, cx),
-            Some(Operation::KeyInspection(call)) => {
-                let progress = call.on_answer(ticket, peer.node, Some(answer), cx);
-                operations.settle(ticket, progress);
-            }
-            Some(
-                Operation::Put(_)
-                | Operation::Held(_)
-                | Operation::Forward(_)
-                | Operation::ServeFetch(_)
-                | Operation::Merge(_)
-                | Operation::KeyLoad(_)
-                | Operation::Pull(_)
-                | Operation::StoreScan(_)
-                | Operation::KeyList(_)
-                | Operation::KeyScan(_)
-                | Operation::Register(_)
-                | Operation::Outstanding(_)
-                | Operation::Voting(_)
-                | Operation::WriteBack(_)
-                | Operation::WatchLoad(_)
-                | Operation::FeedScan(_),
-            )
-            | None => cx.state.stats.late_answers += 1,
-        },
+        PeerMessage::Replicated { ticket, outcome } => {
+            answers::replicated(ticket, (peer, epoch), outcome, operations, cx)
+        }
+        PeerMessage::Fetched { ticket, answer } => answers::fetched(ticket, (peer, epoch), answer, operations, cx),
         PeerMessage::Forwarded { ticket, reply } => forward::answered(ticket, peer.node, reply, operations, cx),
         PeerMessage::RegRead { ticket, key, is_whole } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);
@@ -625,95 +521,6 @@ fn deliver(
             key_list::on_answer(ticket, (peer, epoch), answer, operations, cx)
         }
         PeerMessage::Stale { key, holder } => read_repair::on_stale(key, (holder, epoch), operations, cx),
-        message => handle_repair(peer, epoch, message, operations, cx),
+        message => repair::peer_messages::deliver(peer, epoch, message, operations, cx),
     }
-}
-
-/// Dispatches a peer's repair or hinted handoff message to its handler.
-fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let question = |ticket| PeerRequest { peer, ticket, epoch };
-    let from = (peer, epoch);
-    match message {
-        PeerMessage::Compare { ticket, group, parts } => {
-            store_scan::asked(question(ticket), group, PeerAsk::Compare(parts), operations, cx);
-        }
-        PeerMessage::Want { ticket, group, wanted, objects_max } => {
-            store_scan::asked(question(ticket), group, PeerAsk::Want(wanted, objects_max), operations, cx);
-        }
-        PeerMessage::Compared { ticket, source_state, summaries } => {
-            pull::compared(ticket, from, source_state, summaries, operations, cx);
-        }
-        PeerMessage::Objects { ticket, source_state, left, objects, unknown, lsns } => {
-            pull::on_objects(ticket, from, (*source_state, left), (objects, lsns, unknown), operations, cx);
-        }
-        PeerMessage::WantChanges { ticket, group, ask } => {
-            store_scan::asked(question(ticket), group, PeerAsk::Changes(*ask), operations, cx);
-        }
-        PeerMessage::Changes { ticket, source_state, answer } => {
-            pull::on_changes(ticket, from, source_state, *answer, operations, cx);
-        }
-        PeerMessage::WantRecords { ticket, group, tokens } => {
-            store_scan::asked(question(ticket), group, PeerAsk::Records(tokens), operations, cx);
-        }
-        PeerMessage::Records { ticket, source_state, page } => {
-            pull::on_records(ticket, from, source_state, *page, operations, cx);
-        }
-        PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
-        PeerMessage::HintsHeld { group, .. } => {
-            let view = &cx.state.view;
-            // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
-            let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
-            if view.has(group) && view.is_replica(group) && is_hint {
-                cx.state.repair.rounds.offered(group, peer.node);
-            }
-        }
-        PeerMessage::Missed => {
-            let shards = cx.state.reach.shards(peer.node);
-            shards.into_iter().for_each(|shards| cx.state.repair.rounds.missed_from(peer, shards, cx.now.instant));
-        }
-        // Accept a replica's acknowledgement of hints only from the current topology epoch. In another epoch, the group
-        // may have different replicas.
-        PeerMessage::HintsTaken { group, mark } if epoch == cx.state.view.epoch => {
-            hints::handed_over(peer.node, group, mark, operations, cx);
-        }
-        _ => {}
-    }
-    repair::proceed(operations, cx);
-}
-
-fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
-    cx.state.late.on_loaded();
-    if let LoadResult::Object { object, .. } = &found
-        && object.purge_at().is_some_and(|purge_at| cx.state.view.is_gone(purge_at))
-    {
-        found = LoadResult::Nothing;
-    }
-    let progress = match operations.get_mut(ticket) {
-        Some(Operation::Get(get)) => get.loaded(ticket, found, cx),
-        Some(Operation::ServeFetch(serve)) => serve.loaded(ticket, found, cx),
-        Some(Operation::KeyInspection(call)) => call.loaded(ticket, found, cx),
-        Some(Operation::WatchLoad(_)) => return watch::loaded(ticket, &found, operations, cx),
-        Some(Operation::KeyLoad(_)) => return key_queue::loaded(ticket, found, operations, cx),
-        Some(
-            Operation::Put(_)
-            | Operation::Held(_)
-            | Operation::Forward(_)
-            | Operation::Merge(_)
-            | Operation::Pull(_)
-            | Operation::StoreScan(_)
-            | Operation::ReadRepair(_)
-            | Operation::KeyList(_)
-            | Operation::KeyScan(_)
-            | Operation::Register(_)
-            | Operation::Outstanding(_)
-            | Operation::Voting(_)
-            | Operation::WriteBack(_)
-            | Operation::FeedScan(_),
-        )
-        | None => {
-            cx.state.stats.late_answers += 1;
-            return;
-        }
-    };
-    operations.settle(ticket, progress);
 }

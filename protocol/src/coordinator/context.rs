@@ -3,42 +3,42 @@
 //!
 //! Requests have access to this context, but not to each other.
 
+use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use core::num::NonZeroU16;
 
-use super::Requester;
 use super::clock_skew::ClockSkew;
+use super::counted_cover::CountedCover;
 use super::durability::{Durability, Waiter};
-use super::flow::Flow;
-use super::get::cover::CountedCover;
+use super::flow::state::Flow;
 use super::late_replicas::{LateRank, LateReplicas};
 use super::plan::Plan;
 use super::reach::Reach;
 use super::replica_set::ReplicaSet;
+use super::requester::Requester;
 use super::shard_clock::ShardClock;
 use super::sharing::Sharing;
 use super::shedding::Shedding;
-use super::write_back::WriteBackStep;
+use super::write_back::operation::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::hot_keys::HotKeys;
-use crate::key_list::replica::KeyAnswer;
+use crate::key_list::messages::KeyAnswer;
 use crate::limits::BUSY_RETRY_AFTER;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::{Instant, Now};
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
-use crate::repair::RepairState;
+use crate::repair::state::RepairState;
 use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, Token, TokenRange, VNode, shard_of};
 use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
 use crate::view::{ClusterView, ConflictPolicy, Keyspace};
-use crate::watch::feed::serve::Feeds;
-use crate::watch::serve::Watches;
+use crate::watch::feed::feeds::Feeds;
+use crate::watch::watches::Watches;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};
 

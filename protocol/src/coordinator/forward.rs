@@ -14,27 +14,20 @@
 //! A target may have executed the write. So the write is sent to another node only if the target replies that it had no
 //! effect.
 
+pub(crate) mod operation;
+
 use super::context::Context;
-use super::in_flight::{InFlight, Operation, Progress};
+use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
+use super::progress::Progress;
 use super::replica_set::ReplicaSet;
-use super::{Requester, put, start_over};
+use super::requester::Requester;
+use super::{put, start_over};
 use crate::node::NodeId;
-use crate::now::Instant;
-use crate::ticket::{Origin, Ticket};
-use crate::wire::peer::PeerMessage;
+use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
-
-#[derive(Debug)]
-pub(crate) struct Forward {
-    origin: Origin,
-    request: DataRequest,
-    pub(super) plan: Plan,
-    tried: ReplicaSet,
-    target: NodeId,
-    begun: Instant,
-}
+use operation::{Forward, ForwardTarget};
 
 /// Forwards the write `request` to a node that can coordinate it, or refuses the request.
 pub(crate) fn start(
@@ -127,69 +120,6 @@ pub(crate) fn answered(
     }
     cx.answer_after(forward.begun, Some(forward.begun), Requester::Client(forward.origin), reply);
     operations.settle(ticket, Progress::Settled);
-}
-
-impl Forward {
-    /// The bytes of the request's payload that this operation holds in memory.
-    pub(super) fn bytes(&self) -> usize {
-        self.request.payload_bytes()
-    }
-
-    pub(super) fn into_request(self) -> (Vec<Requester>, DataRequest) {
-        (vec![Requester::Client(self.origin)], self.request)
-    }
-
-    pub(crate) fn link_down(&mut self, node: NodeId, cx: &mut Context<'_>) -> Progress {
-        if node == self.target { self.woken(cx) } else { Progress::Waits }
-    }
-
-    pub(crate) fn woken(&mut self, cx: &mut Context<'_>) -> Progress {
-        let receipt = self.plan.receipt();
-        let reply = DataReply::Unknown { receipt };
-        cx.answer_after(self.begun, Some(self.begun), Requester::Client(self.origin), reply);
-        Progress::Settled
-    }
-
-    /// Forwards the write to the next reachable node that can coordinate it. Returns where the write goes: to a peer,
-    /// to this node, or nowhere if no node is left. A node that is still becoming a replica in a ring change cannot
-    /// coordinate, and a fallback node can only in a sloppy quorum.
-    fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
-        let replicas = cx.state.view.placement(self.plan.group).ring;
-        while let Some(place) = cx.least_late(&self.plan, replicas.without(self.tried)) {
-            if self.send_to(place, ticket, cx) {
-                return ForwardTarget::Peer;
-            }
-        }
-        for place in 0..self.plan.nodes(&cx.state.view).len() {
-            if self.tried.has(place) || self.plan.is_replica(place) || !self.plan.is_sloppy {
-                continue;
-            }
-            if self.plan.nodes(&cx.state.view)[place] == cx.state.view.me {
-                return ForwardTarget::Here;
-            }
-            if self.send_to(place, ticket, cx) {
-                return ForwardTarget::Peer;
-            }
-        }
-        ForwardTarget::Nobody
-    }
-
-    /// Sends the write to the node at index `place` of the preference list. Returns false if that node is unreachable.
-    fn send_to(&mut self, place: usize, ticket: Ticket, cx: &mut Context<'_>) -> bool {
-        self.tried.set(place);
-        let is_sent =
-            cx.send(&self.plan, place, PeerMessage::Forward { ticket, request: Box::new(self.request.clone()) });
-        if is_sent {
-            self.target = self.plan.nodes(&cx.state.view)[place];
-        }
-        is_sent
-    }
-}
-
-enum ForwardTarget {
-    Peer,
-    Here,
-    Nobody,
 }
 
 /// True if the refusal is specific to the refusing node, so that another node may accept the write.

@@ -8,29 +8,31 @@
 //! is answered.
 
 use super::context::Context;
-use super::flow::HeldWrite;
-use super::forward::Forward;
-use super::get::Get;
-use super::key_inspection::KeyInspection;
-use super::key_list::KeyList;
+use super::flow::held_write::HeldWrite;
+use super::forward::operation::Forward;
+use super::get::operation::Get;
+use super::key_inspection::operation::KeyInspection;
+use super::key_list::operation::KeyList;
 use super::missed::Outstanding;
 use super::plan::Plan;
-use super::put::Put;
-use super::register::Register;
-use super::write_back::WriteBack;
-use crate::key_list::replica::KeyScan;
-use crate::key_queue::KeyLoad;
+use super::progress::Progress;
+use super::put::operation::Put;
+use super::register::operation::Register;
+use super::write_back::operation::WriteBack;
+use crate::key_list::scan::KeyScan;
+use crate::key_queue::load::KeyLoad;
 use crate::limits::{REPLIED_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX, WRITE_BYTES_IN_FLIGHT_MAX, WRITES_IN_FLIGHT_MAX};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::register::acceptor::Voting;
-use crate::repair::pull::Pull;
-use crate::repair::read_repair::ReadRepair;
-use crate::repair::store_scan::StoreScan;
-use crate::replica::{Merge, ServeFetch};
+use crate::register::voting::Voting;
+use crate::repair::pull::operation::Pull;
+use crate::repair::read_repair::operation::ReadRepair;
+use crate::repair::store_scan::operation::StoreScan;
+use crate::replica::merge::Merge;
+use crate::replica::serve_fetch::ServeFetch;
 use crate::slab::Slab;
 use crate::ticket::Ticket;
-use crate::watch::feed::scan::FeedScan;
+use crate::watch::feed::scan::operation::FeedScan;
 use crate::wire::reply::Refusal;
 
 /// An operation in progress, which is waiting for the disk, a peer or a timer.
@@ -73,19 +75,6 @@ pub(crate) enum Operation {
     WatchLoad(Ticket),
     /// A scan that reads one page of objects from the store for a change feed.
     FeedScan(Box<FeedScan>),
-}
-
-/// What an operation reports after handling an event: whether it is still waiting, has replied, or has ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[must_use]
-pub(crate) enum Progress {
-    Waits,
-    /// The operation waits, and its timer is set to this time.
-    WaitsUntil(Instant),
-    /// The reply has been sent. The operation keeps waiting for the remaining replicas, unless
-    /// [`REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
-    Replied,
-    Settled,
 }
 
 const NEVER: Instant = Instant(u64::MAX);

@@ -9,29 +9,19 @@
 //! The answers are neither merged nor repaired, and fallbacks are not asked. Like every read, an inspection returns
 //! only durable data.
 
+pub(crate) mod operation;
+
 use super::context::Context;
-use super::in_flight::{InFlight, Operation, Progress};
+use super::in_flight::{InFlight, Operation};
 use super::replica_set::ReplicaSet;
 use crate::effect::{Effect, Holding};
-use crate::event::LoadResult;
 use crate::limits::KEY_INSPECTION_WITHIN;
 use crate::node::NodeId;
-use crate::object::EncodedObject;
 use crate::ring::ObjectKey;
-use crate::ticket::{Origin, Ticket};
+use crate::ticket::Origin;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;
-
-#[derive(Debug)]
-pub(crate) struct KeyInspection {
-    origin: Origin,
-    key: ObjectKey,
-    /// Each replica's answer, in preference list order.
-    holdings: Vec<Holding>,
-    awaited: ReplicaSet,
-    /// The local replica's object. It is not reported until its log record is durable.
-    own: Option<EncodedObject>,
-}
+use operation::KeyInspection;
 
 /// Starts an inspection of `key` by asking all its replicas for digests.
 pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
@@ -67,77 +57,4 @@ pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, 
     }
     let progress = call.advance(ticket, cx);
     operations.settle(ticket, progress);
-}
-
-impl KeyInspection {
-    pub(crate) fn loaded(&mut self, ticket: Ticket, found: LoadResult, cx: &mut Context<'_>) -> Progress {
-        let answer = match found {
-            LoadResult::Nothing => FetchAnswer::Nothing,
-            LoadResult::Lost | LoadResult::Unreadable => FetchAnswer::Refused(Refusal::Unreadable),
-            LoadResult::Object { object, lsn } if cx.state.durability.is_durable(lsn) => FetchAnswer::Object(object),
-            LoadResult::Object { object, lsn } => {
-                cx.await_durable(lsn, ticket);
-                self.own = Some(object);
-                return Progress::Waits;
-            }
-        };
-        self.on_answer(ticket, cx.state.view.me, Some(answer), cx)
-    }
-
-    pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
-        let own = self.own.take().map(FetchAnswer::Object);
-        self.on_answer(ticket, cx.state.view.me, own, cx)
-    }
-
-    /// Records a replica's answer. `None` means that the replica will not answer.
-    pub(crate) fn on_answer(
-        &mut self,
-        ticket: Ticket,
-        node: NodeId,
-        answer: Option<FetchAnswer>,
-        cx: &mut Context<'_>,
-    ) -> Progress {
-        let place = self.holdings.iter().position(|holding| holding.node == node);
-        let Some(place) = place.filter(|place| self.awaited.has(*place)) else { return Progress::Waits };
-        self.awaited.clear(place);
-        self.holdings[place].answer = answer;
-        self.advance(ticket, cx)
-    }
-
-    fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
-        if self.awaited.is_empty() {
-            self.look_behind_digests(ticket, cx);
-        }
-        if self.awaited.is_empty() { self.reply(cx) } else { Progress::Waits }
-    }
-
-    /// Fills in the full object for each replica that has answered with only a digest. If an object with that digest
-    /// has already arrived, it is reused. Otherwise the object is requested from one replica that has the digest.
-    fn look_behind_digests(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
-        let vnode = cx.state.view.ring.vnode(self.key.token());
-        let mut asked = Vec::new();
-        for place in 0..self.holdings.len() {
-            let Some(FetchAnswer::Digest(digest)) = self.holdings[place].answer else { continue };
-            let same = self.holdings.iter().find(|holding| match &holding.answer {
-                Some(FetchAnswer::Object(object)) => object.digest() == digest,
-                _ => false,
-            });
-            if let Some(same) = same {
-                self.holdings[place].answer = same.answer.clone();
-            } else if !asked.contains(&digest)
-                && let Some(to) = cx.state.reach.owner(self.holdings[place].node, vnode)
-            {
-                asked.push(digest);
-                cx.send_back(to, PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: false, cover: None });
-                self.awaited.set(place);
-            }
-        }
-    }
-
-    /// Replies to the operator with the answers received so far.
-    pub(crate) fn reply(&mut self, cx: &mut Context<'_>) -> Progress {
-        let outcome = Ok(core::mem::take(&mut self.holdings));
-        cx.effects.push(Effect::KeyInspected { origin: self.origin, outcome });
-        Progress::Settled
-    }
 }

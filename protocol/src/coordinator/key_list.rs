@@ -13,85 +13,25 @@
 //! For each virtual node, the listing asks as many replicas as a get would. A key exists if all of them hold it. Any
 //! other key may be in the middle of a write or delete, so a get decides whether it exists.
 
+pub(crate) mod operation;
+
 use bytes::Bytes;
 
-use super::Requester;
-use super::context::{Context, refused};
+use super::context::Context;
 use super::in_flight::{InFlight, Operation};
-use super::plan::{Access, Plan};
-use super::replica_set::ReplicaSet;
-use crate::key_list::KeyCursor;
-use crate::key_list::replica::{self, HeldKeys, KeyAnswer, KeyAsk, KeyAsker};
-use crate::limits::{
-    KEY_LIST_BYTES_MAX, KEY_LIST_DOUBTS_MAX, KEY_LIST_SILENT_AFTER, KEY_LIST_VNODES_MAX, KEY_LIST_WITHIN,
-};
-use crate::node::{NodeId, PeerShard};
-use crate::now::Instant;
-use crate::planted::{Planted, is_planted};
-use crate::ring::{ObjectKey, VNode, shard_of};
+use super::plan::Plan;
+use super::requester::Requester;
+use crate::key_list::messages::{KeyAnswer, KeyAsk};
+use crate::key_list::scan::KeyAsker;
+use crate::key_list::{KeyCursor, replica};
+use crate::limits::{KEY_LIST_BYTES_MAX, KEY_LIST_SILENT_AFTER, KEY_LIST_VNODES_MAX, KEY_LIST_WITHIN};
+use crate::node::PeerShard;
+use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
-use crate::wire::reply::{DataReply, Receipt, Refusal};
-use crate::wire::request::{DataRequest, RequestOptions};
-
-#[derive(Debug)]
-pub(crate) struct KeyList {
-    requester: Requester,
-    begun: Instant,
-    deadline: Instant,
-    options: RequestOptions,
-    keyspace: Bytes,
-    prefix: Bytes,
-    keys_max: u16,
-    /// The listing's progress on the token ring: all keys before this cursor have been collected in `keys`.
-    position: KeyCursor,
-    keys: Vec<ObjectKey>,
-    /// The number of virtual nodes to list in the next round of requests. It grows with each round, and faster if few
-    /// keys are found, because most virtual nodes may be empty.
-    span: usize,
-    round: Round,
-    /// Nodes that have not answered in time. They are asked only if the others make no quorum.
-    silent: Vec<NodeId>,
-    /// The refusals so far: each entry is a replica and the virtual node whose keys it refused to list.
-    refusing: Vec<(NodeId, VNode)>,
-    /// The reason for the most recent refusal by a replica.
-    refusal: Refusal,
-    /// Nodes whose software version is too old to list keys.
-    too_old: Vec<NodeId>,
-}
-
-/// One round of a key listing: the requests to the replicas of a batch of virtual nodes, and their results.
-#[derive(Debug, Default)]
-struct Round {
-    epoch: u64,
-    receipt: Receipt,
-    /// The virtual nodes that this round of the key listing covers, in ascending order. Each comes with the number of
-    /// its replicas that are asked.
-    vnodes: Vec<(VNode, u8)>,
-    asked: Vec<Asked>,
-    /// The position on the token ring at which this round of the key listing ends. `found` holds the keys that the
-    /// round has collected before this position.
-    end: KeyCursor,
-    /// True if this round of the key listing stopped before the end of its virtual nodes, so they may hold more keys.
-    is_cut: bool,
-    found: Vec<Found>,
-    /// The number of outstanding gets in this round of the key listing. Each get checks whether a key exists, because
-    /// the replicas disagree about it.
-    doubts: usize,
-}
-
-#[derive(Debug)]
-struct Asked {
-    peer: PeerShard,
-    vnodes: Vec<VNode>,
-    answer: Option<HeldKeys>,
-}
-
-#[derive(Debug)]
-struct Found {
-    key: ObjectKey,
-    exists: bool,
-}
+use crate::wire::reply::{DataReply, Refusal};
+use crate::wire::request::DataRequest;
+use operation::{Asked, KeyList, Round};
 
 /// Starts coordinating a key listing whose quorum and deadline are already determined.
 pub(super) fn start(
@@ -306,110 +246,4 @@ fn handle_own_answers(operations: &mut InFlight, cx: &mut Context<'_>) {
     let epoch = cx.state.view.epoch;
     answers.into_iter().for_each(|(ticket, answer)| on_answer(ticket, (own, epoch), answer, operations, cx));
     gets.into_iter().for_each(|(ticket, place, reply)| decide(ticket, place, &reply, operations, cx));
-}
-
-impl KeyList {
-    /// Selects the next batch of virtual nodes to list, and the replicas to ask for each of them.
-    fn plan(&mut self, cx: &Context<'_>) -> Result<(), Refusal> {
-        let (state, view) = (&*cx.state, &cx.state.view);
-        let bits = view.ring.bits();
-        let begun = u32::from(bits.vnode(self.position.token()).0);
-        let own = (begun..bits.count() as u32).map(|vnode| VNode(vnode as u16));
-        let mut own = own.filter(|vnode| shard_of(*vnode, state.shards) == state.index);
-        self.round = Round { epoch: view.epoch, ..Round::default() };
-        for vnode in own.clone().take(self.span) {
-            let place = ObjectKey::place(&self.keyspace, bits.tokens(vnode).first).ok_or(Refusal::UnknownKeyspace)?;
-            let mut plan = Plan::new(place.borrowed(), Access::Read, self.options, self.begun, state, cx.now)?;
-            let asked = self.replicas(vnode, &plan, cx);
-            if !plan.quorum.anew().suffice(asked) {
-                if self.round.vnodes.is_empty() {
-                    return Err(self.refusal);
-                }
-                break;
-            }
-            self.round.vnodes.push((vnode, asked.count()));
-            asked.places().for_each(|place| plan.quorum.record_answer(place));
-            self.round.receipt = plan.receipt();
-            for place in asked.places() {
-                let node = plan.nodes(view)[place];
-                let own = PeerShard { node, shard: state.index };
-                let Some(peer) = (if node == view.me { Some(own) } else { state.reach.owner(node, vnode) }) else {
-                    continue;
-                };
-                match self.round.asked.iter_mut().find(|asked| asked.peer == peer) {
-                    Some(asked) => asked.vnodes.push(vnode),
-                    None => self.round.asked.push(Asked { peer, vnodes: vec![vnode], answer: None }),
-                }
-            }
-        }
-        let last = self.round.vnodes.last().map(|(vnode, _)| *vnode);
-        let has_more = own.next_back() != last;
-        let behind = last.filter(|_| has_more).map(|last| KeyCursor::behind(bits.tokens(last).last));
-        self.round.end = behind.unwrap_or(KeyCursor::START);
-        Ok(())
-    }
-
-    /// Selects the fewest available replicas of `vnode` that form a read quorum, this node first.
-    fn replicas(&self, vnode: VNode, plan: &Plan, cx: &Context<'_>) -> ReplicaSet {
-        let (view, quorum, own) = (&cx.state.view, plan.quorum.anew(), plan.me.map(usize::from));
-        let nodes = plan.nodes(view);
-        let can_answer = |place: &usize| {
-            let node = nodes[*place];
-            let is_there = if node == view.me { own == Some(*place) } else { cx.state.is_reachable(node, vnode) };
-            let is_passed_over = self.silent.contains(&node) || self.too_old.contains(&node);
-            is_there && !is_passed_over && !self.refusing.contains(&(node, vnode))
-        };
-        let mut asked = ReplicaSet::NONE;
-        for place in own.into_iter().chain(quorum.replicas().places()).filter(can_answer) {
-            if quorum.wanted(asked).has(place) {
-                asked.set(place);
-            }
-        }
-        asked
-    }
-
-    fn question(&self, asked: &Asked) -> KeyAsk {
-        let (keyspace, prefix) = (self.keyspace.clone(), self.prefix.clone());
-        KeyAsk { keyspace, vnodes: asked.vnodes.clone(), from: self.position, prefix, keys_max: self.keys_max }
-    }
-
-    fn refuse(&self, refusal: Refusal, cx: &mut Context<'_>) {
-        let reply = match self.too_old.last() {
-            Some(&node) if refusal == Refusal::NotEnoughReplicas => {
-                let name = cx.state.view.ring.node(node).map_or_else(|| node.to_string(), |node| node.name.to_string());
-                DataReply::PeerTooOld { name: name.into() }
-            }
-            _ => refused(refusal),
-        };
-        cx.answer_after(self.begun, None, self.requester, reply);
-    }
-}
-
-impl Round {
-    /// Merges the key lists that the replicas have returned. A key exists if every asked replica reports a live value
-    /// for it. Any other listed key must be checked with a get.
-    fn compare(&mut self, position: KeyCursor, cx: &Context<'_>) {
-        let bits = cx.state.view.ring.bits();
-        let answers = || self.asked.iter().filter_map(|asked| asked.answer.as_ref());
-        let cut = answers().map(|answer| answer.next).filter(|next| !next.is_end()).min();
-        let cut = cut.filter(|_| !is_planted(Planted::ListSkipsKeys));
-        (self.end, self.is_cut) = (cut.unwrap_or(self.end), cut.is_some());
-        let mut held: Vec<_> = answers().flat_map(|answer| &answer.keys).collect();
-        held.retain(|held| self.end.is_end() || held.key.token() < self.end.token());
-        held.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        let copies = |vnode| self.vnodes.iter().find(|(known, _)| *known == vnode).map_or(0, |(_, copies)| *copies);
-        let same = held.chunk_by(|one, other| one.key == other.key);
-        let found = same.map(|same| {
-            let is_everywhere = same.len() == usize::from(copies(bits.vnode(same[0].key.token())));
-            Found { key: same[0].key.clone(), exists: is_everywhere && same.iter().all(|held| held.is_sure) }
-        });
-        let mut found: Vec<Found> = found.collect();
-        let too_many = found.iter().filter(|found| !found.exists).nth(KEY_LIST_DOUBTS_MAX);
-        let cut = too_many.map(|found| KeyCursor::at(found.key.token())).filter(|cut| position < *cut);
-        if let Some(cut) = cut {
-            found.retain(|found| found.key.token() < cut.token());
-            (self.end, self.is_cut) = (cut, true);
-        }
-        self.found = found;
-    }
 }

@@ -6,11 +6,11 @@
 //! node to fetch it. A replica that [flow control](super::flow) has left behind gets one notice for many writes.
 
 use super::context::Context;
-use super::in_flight::{InFlight, Operation, Progress};
 use super::plan::Plan;
+use super::progress::Progress;
 use crate::node::{NodeId, PeerShard};
 use crate::planted::{Planted, is_planted};
-use crate::repair::read_repair::Finding;
+use crate::repair::read_repair::state::Finding;
 use crate::ring::ObjectKey;
 
 /// Tracks a write to a register (a linearizable key) after the client has its reply, while some replicas have not
@@ -93,51 +93,5 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
         if !peer.is_some_and(|peer| cx.state.flow.windows.owe_notice(peer, cx.now.instant)) {
             cx.state.repair.findings.push(Finding::There { key: key.clone(), behind, holder });
         }
-    }
-}
-
-/// Ends all writes that have already replied and are only waiting for slow replicas. Called before a topology change,
-/// which makes waiting pointless. Replicas in the new epoch refuse writes from the old one, and late acknowledgements
-/// do not count.
-pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
-    for index in 0..operations.places() {
-        let Some(ticket) = operations.ticket_at(index) else { continue };
-        let Some(operation) = operations.get_mut(ticket) else { continue };
-        let progress = end_if_replied(operation, cx);
-        operations.settle(ticket, progress);
-    }
-}
-
-/// Starts repair for the writes that were ended right after their reply, because too many others were already waiting
-/// for slow replicas. Each replica that has not acknowledged such a write is told to fetch it.
-#[inline]
-pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
-    while let Some(operation) = operations.take_cut_short() {
-        let _ = end_if_replied(&operation, cx);
-    }
-}
-
-/// Ends `operation` if it is a write that has already replied, and repairs the replicas that missed the write.
-fn end_if_replied(operation: &Operation, cx: &mut Context<'_>) -> Progress {
-    match operation {
-        Operation::Put(put) => put.end_if_replied(cx),
-        Operation::Outstanding(change) => change.end(cx),
-        Operation::Get(_)
-        | Operation::Held(_)
-        | Operation::Forward(_)
-        | Operation::ServeFetch(_)
-        | Operation::Merge(_)
-        | Operation::KeyLoad(_)
-        | Operation::Pull(_)
-        | Operation::StoreScan(_)
-        | Operation::ReadRepair(_)
-        | Operation::KeyInspection(_)
-        | Operation::KeyList(_)
-        | Operation::KeyScan(_)
-        | Operation::Register(_)
-        | Operation::Voting(_)
-        | Operation::WriteBack(_)
-        | Operation::WatchLoad(_)
-        | Operation::FeedScan(_) => Progress::Waits,
     }
 }

@@ -4,8 +4,10 @@
 //! replicas, how many answers, which deadline). Planning also refuses as many requests as possible, before any work is
 //! done. All requests share the state in `context`.
 
+pub(crate) mod answers;
 pub(crate) mod clock_skew;
 pub(crate) mod context;
+pub(crate) mod counted_cover;
 pub(crate) mod durability;
 pub(crate) mod flow;
 pub(crate) mod forward;
@@ -18,11 +20,13 @@ pub(crate) mod lifetime;
 pub(crate) mod missed;
 pub(crate) mod own_read;
 pub(crate) mod plan;
+pub(crate) mod progress;
 pub(crate) mod put;
 pub(crate) mod quorum;
 pub(crate) mod reach;
 pub(crate) mod register;
 pub(crate) mod replica_set;
+pub(crate) mod requester;
 pub(crate) mod shard_clock;
 pub(crate) mod sharing;
 pub(crate) mod shedding;
@@ -33,9 +37,8 @@ use crate::access::GuardedAction;
 use crate::deadline::Deadline;
 use crate::event::ClientRequest;
 use crate::limits::{REQUESTS_IN_FLIGHT_MAX, VALUE_BYTES_MAX};
-use crate::node::PeerShard;
 use crate::now::Instant;
-use crate::replica::PeerRequest;
+use crate::replica::peer_request::PeerRequest;
 use crate::ring::ObjectKey;
 use crate::ticket::{Origin, Ticket};
 use crate::view::ConflictPolicy;
@@ -44,27 +47,7 @@ use crate::wire::request::{DataRequest, Level, QuorumKind, RequestOptions};
 use context::Context;
 use in_flight::{InFlight, Operation};
 use plan::{Access, Plan};
-
-/// The originator of a request, which receives the reply.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Requester {
-    /// A client of this node.
-    Client(Origin),
-    /// A client of this node that reads a key on which it has a watch. The get must include this node's copy. It may
-    /// return only a state that is stored on a majority of the replicas.
-    Watcher(Origin),
-    /// A peer that forwards a request of its client.
-    Peer { peer: PeerShard, ticket: Ticket },
-    /// A key listing that this shard coordinates. The listing uses a get to check whether one of its keys exists;
-    /// `place` is the index of that key in the listing.
-    KeyList { ticket: Ticket, place: u32 },
-}
-
-impl Requester {
-    pub(crate) fn is_watcher(self) -> bool {
-        matches!(self, Requester::Watcher(_))
-    }
-}
+use requester::Requester;
 
 /// Starts a client's request.
 pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mut Context<'_>) {

@@ -42,95 +42,34 @@
 
 mod changing;
 mod ending;
+pub(crate) mod operation;
 mod reading;
 mod requests;
 mod rounds;
 
 use core::time::Duration;
 
-use super::Requester;
 use super::context::Context;
-use super::flow::is_any_silent;
+use super::flow::obstacle::is_any_silent;
 use super::in_flight::{InFlight, Operation};
 use super::plan::{Access, Plan};
 use super::quorum::Quorum;
 use super::replica_set::ReplicaSet;
+use super::requester::Requester;
 use crate::causality::Ballot;
-use crate::limits::{HEDGE_DELAY_MIN, REGISTER_PAUSE, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
-use crate::now::Instant;
-use crate::planted::is_any_planted;
-use crate::register::OlderOutcomes;
-use crate::register::record::{RegisterRecord, Version};
+use crate::limits::{HEDGE_DELAY_MIN, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
+use crate::register::record::Version;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 use crate::wire::request::DataRequest;
 use changing::{bid, enter, next_turn};
 use ending::give_up;
+use operation::{Register, RegisterStage};
 use reading::{read, read_again};
-use requests::{Failure, Purpose, RegisterRequest, settled};
+use requests::{Purpose, RegisterRequest, settled};
 
 pub(crate) use rounds::{link_down, on_answer};
-
-#[derive(Debug)]
-pub(crate) struct Register {
-    /// The batch of requests that this operation serves, all for the same register. A get is batched with other
-    /// requests only if it had to wait in the register's queue.
-    requests: Vec<RegisterRequest>,
-    key: ObjectKey,
-    /// The replicas, quorum and deadline of the current Paxos attempt. Each request also has its own deadline.
-    pub(super) plan: Plan,
-    stage: RegisterStage,
-    /// True if this operation may run Paxos attempts for its key. Only one operation per key on this shard may do so;
-    /// the others wait in a queue.
-    has_turn: bool,
-    /// The ballot under which this operation first proposed its writes to the replicas. Once it is set, the writes may
-    /// take effect even if the Paxos attempt fails.
-    first_sent: Option<Ballot>,
-    /// The outcomes of clients' earlier changes that no longer fit in the register's record. The coordinator keeps them
-    /// to recognize retries.
-    older: Option<OlderOutcomes>,
-    /// True if the last Paxos round was an accept round. Some replicas may then have stored the new record while others
-    /// have not.
-    is_spreading: bool,
-    /// The highest competing ballot seen in this Paxos attempt. A replica that rejects the attempt reports the higher
-    /// ballot that it has promised.
-    outbid: Option<Ballot>,
-    /// The replicas that had not answered yet when the read hedged, that is, asked further replicas because it was
-    /// slow.
-    silent: ReplicaSet,
-    pauses: u32,
-    /// When the current ballot was chosen, or the operation began if it has none.
-    bid_at: Instant,
-    /// The reason for the most recent refusal by a replica.
-    refusal: Refusal,
-}
-
-#[derive(Debug)]
-enum RegisterStage {
-    /// No Paxos round is running. The operation is waiting in its key's queue, backing off after a conflict, or waiting
-    /// until a higher upper bound of the hybrid clock is on disk.
-    Waiting,
-    /// The operation is reading from the replicas. `newest` is the highest accepted ballot seen so far, and `holders`
-    /// are the replicas that reported it. `is_first` marks the first round, which asks only as many replicas as the
-    /// quorum needs.
-    Reading {
-        is_first: bool,
-        newest: Ballot,
-        holders: ReplicaSet,
-        record: Option<RegisterRecord>,
-    },
-    Preparing {
-        ballot: Ballot,
-        record: RegisterRecord,
-    },
-    /// The Paxos accept phase. `is_own` is true if this operation proposes `record` under its own ballot. It is false
-    /// if a read is writing back an existing record, which keeps its original ballot.
-    Accepting {
-        record: RegisterRecord,
-        is_own: bool,
-    },
-}
 
 /// Starts a request for a register (a linearizable key): a get, a change, or a read-modify-write edit. `plan` holds its
 /// replicas, quorum and deadline.
@@ -308,49 +247,6 @@ fn take(ticket: Ticket, operations: &mut InFlight) -> Option<Box<Register>> {
     match operations.remove(ticket) {
         Some(Operation::Register(register)) => Some(register),
         Some(_) | None => None,
-    }
-}
-
-impl Register {
-    /// The bytes that the batched requests hold in memory.
-    pub(super) fn bytes(&self) -> usize {
-        self.requests.iter().map(RegisterRequest::bytes).sum()
-    }
-
-    fn is_out(&self) -> bool {
-        self.first_sent.is_some()
-    }
-
-    /// The next wake time: the end of the current attempt or the earliest request deadline, whichever comes first.
-    fn wake(&self) -> Instant {
-        let attempt_end = match self.stage {
-            RegisterStage::Waiting => None,
-            _ => Some(self.plan.deadline),
-        };
-        let deadlines = self.requests.iter().map(|request| request.deadline);
-        deadlines.chain(attempt_end).min().unwrap_or(self.plan.deadline)
-    }
-
-    /// Fails and removes the requests for which `ended` returns true.
-    fn fail(&mut self, refusal: Refusal, ended: impl Fn(&RegisterRequest) -> bool, cx: &mut Context<'_>) {
-        let (failure, receipt) = (Failure { refusal, is_out: self.is_out() }, self.plan.receipt());
-        let is_proposing = matches!(self.stage, RegisterStage::Accepting { .. });
-        for request in self.requests.extract_if(.., |request| ended(request)) {
-            debug_assert!(
-                failure.is_out || !is_proposing || !request.is_change() || is_any_planted(),
-                "invariant 5: a change is refused after it was sent to the replicas"
-            );
-            request.fail(failure, receipt, &self.key, cx);
-        }
-    }
-
-    /// Returns a random backoff after a conflict with another coordinator. The backoff grows with the duration of the
-    /// last Paxos attempt, so that the other coordinator has time to finish. A hash of key, time and node ID serves as
-    /// the random number.
-    fn pause(&self, now: Instant) -> Duration {
-        let dice = xxhash_rust::xxh3::xxh3_64_with_seed(self.key.routed(), now.0 ^ u64::from(self.plan.coordinator.0));
-        let longest = REGISTER_PAUSE.max(now - self.bid_at) * (1 << self.pauses.min(4));
-        Duration::from_nanos(dice % longest.as_nanos() as u64)
     }
 }
 

@@ -9,7 +9,7 @@
 //!
 //! Clients pipeline their requests, so gets of a hot key often arrive in the same iteration.
 
-use super::get::Get;
+use super::get::operation::Get;
 use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
 use crate::now::Instant;

@@ -11,6 +11,7 @@ use super::context::Context;
 use super::durability::Waiter;
 use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
+use super::progress::Progress;
 use super::{flow, key_list, put, register, start_over};
 use crate::event::DiskState;
 use crate::key_queue;
@@ -35,7 +36,7 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
             Waiter::Bound(bound) => {
                 cx.state.clock.raise_bound(bound, cx.now.instant);
                 cx.renew_bound_on_slow_disk();
-                key_queue::retry_waiting(operations, cx);
+                retry_waiting(operations, cx);
                 continue;
             }
         };
@@ -80,7 +81,7 @@ pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut
     cx.state.durability.change_disk(state);
     cx.renew_bound_on_slow_disk();
     if state != DiskState::Writable {
-        key_queue::retry_waiting(operations, cx);
+        retry_waiting(operations, cx);
     }
 }
 
@@ -208,4 +209,81 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         Some(Operation::KeyLoad(_) | Operation::WatchLoad(_) | Operation::FeedScan(_)) | None => return,
     };
     operations.settle(ticket, progress);
+}
+
+/// Retries the writes that got no timestamp because the hybrid clock had reached its persisted limit. Called when that
+/// limit has been raised, or when the disk starts refusing writes.
+fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
+    for ticket in cx.state.clock.take_waiting() {
+        match operations.get_mut(ticket) {
+            Some(Operation::Register(_)) => register::woken(ticket, operations, cx),
+            Some(Operation::Put(_) | Operation::Merge(_) | Operation::Voting(_)) => {
+                key_queue::begin(ticket, operations, cx)
+            }
+            Some(
+                Operation::Get(_)
+                | Operation::Held(_)
+                | Operation::Forward(_)
+                | Operation::ServeFetch(_)
+                | Operation::KeyLoad(_)
+                | Operation::Pull(_)
+                | Operation::StoreScan(_)
+                | Operation::ReadRepair(_)
+                | Operation::KeyInspection(_)
+                | Operation::KeyList(_)
+                | Operation::KeyScan(_)
+                | Operation::Outstanding(_)
+                | Operation::WriteBack(_)
+                | Operation::WatchLoad(_)
+                | Operation::FeedScan(_),
+            )
+            | None => {}
+        }
+    }
+}
+
+/// Ends all writes that have already replied and are only waiting for slow replicas. Called before a topology change,
+/// which makes waiting pointless. Replicas in the new epoch refuse writes from the old one, and late acknowledgements
+/// do not count.
+pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
+    for index in 0..operations.places() {
+        let Some(ticket) = operations.ticket_at(index) else { continue };
+        let Some(operation) = operations.get_mut(ticket) else { continue };
+        let progress = end_if_replied(operation, cx);
+        operations.settle(ticket, progress);
+    }
+}
+
+/// Starts repair for the writes that were ended right after their reply, because too many others were already waiting
+/// for slow replicas. Each replica that has not acknowledged such a write is told to fetch it.
+#[inline]
+pub(crate) fn end_cut_short(operations: &mut InFlight, cx: &mut Context<'_>) {
+    while let Some(operation) = operations.take_cut_short() {
+        let _ = end_if_replied(&operation, cx);
+    }
+}
+
+/// Ends `operation` if it is a write that has already replied, and repairs the replicas that missed the write.
+fn end_if_replied(operation: &Operation, cx: &mut Context<'_>) -> Progress {
+    match operation {
+        Operation::Put(put) => put.end_if_replied(cx),
+        Operation::Outstanding(change) => change.end(cx),
+        Operation::Get(_)
+        | Operation::Held(_)
+        | Operation::Forward(_)
+        | Operation::ServeFetch(_)
+        | Operation::Merge(_)
+        | Operation::KeyLoad(_)
+        | Operation::Pull(_)
+        | Operation::StoreScan(_)
+        | Operation::ReadRepair(_)
+        | Operation::KeyInspection(_)
+        | Operation::KeyList(_)
+        | Operation::KeyScan(_)
+        | Operation::Register(_)
+        | Operation::Voting(_)
+        | Operation::WriteBack(_)
+        | Operation::WatchLoad(_)
+        | Operation::FeedScan(_) => Progress::Waits,
+    }
 }

@@ -16,8 +16,10 @@
 //! - `replica` scans the local store.
 
 pub mod cursor;
+pub(crate) mod messages;
 pub mod page;
 pub mod replica;
+pub(crate) mod scan;
 
 pub use cursor::KeyCursor;
 pub use page::{KeyPage, KeyQuery};

@@ -18,6 +18,7 @@ pub mod older;
 pub mod record;
 pub(crate) mod table;
 pub mod vote;
+pub(crate) mod voting;
 
 pub use edit::{Edit, Held};
 pub use older::OlderOutcomes;

@@ -8,10 +8,11 @@
 //! A pull counts only if its source had no lost data when it answered. The pull must also have run in the current
 //! topology epoch, because only then has the source stopped accepting writes from older epochs.
 
-use super::RepairState;
+use std::collections::BTreeSet;
+
+use super::state::RepairState;
 use crate::ring::{ReplicaGroup, VNode};
 use crate::view::ClusterView;
-use std::collections::BTreeSet;
 
 /// The replica groups whose data this shard must still pull before the next ring can take over.
 #[derive(Debug, Default)]

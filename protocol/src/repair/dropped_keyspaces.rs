@@ -8,60 +8,15 @@
 //! The removals are written to the log so that incremental backups record them. This matters if a keyspace of the same
 //! name is created later.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
+pub(crate) mod state;
 
 use super::store_scan;
-use super::store_scan::{ScanRequester, Task};
+use super::store_scan::operation::{ScanRequester, Task};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::limits::INGEST_PAUSE;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::ticket::Ticket;
-use crate::view::ClusterView;
-
-/// The progress of removing the keys of dropped keyspaces.
-#[derive(Debug, Default)]
-pub(crate) struct DroppedKeyspaces {
-    owed: BTreeSet<Bytes>,
-    /// The dropped keyspace whose keys are being removed.
-    begun: Option<Bytes>,
-    /// The number of keyspaces whose removal has ended since the start.
-    pub(crate) removed: u64,
-}
-
-fn name_of(name: &str) -> Bytes {
-    Bytes::copy_from_slice(name.as_bytes())
-}
-
-impl DroppedKeyspaces {
-    /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart.
-    pub(super) fn new(view: &ClusterView) -> DroppedKeyspaces {
-        DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None, removed: 0 }
-    }
-
-    /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
-    /// keyspace that is simply missing from `view` counts as dropped: a node that skips topology versions may never see
-    /// it marked as dropped.
-    pub(super) fn adopt(&mut self, before: &ClusterView, view: &ClusterView) {
-        let dropped = view.dropped.iter().filter(|name| !before.dropped.contains(name));
-        let vanished = before.keyspaces.iter().map(|keyspace| &keyspace.name);
-        let vanished = vanished.filter(|name| view.keyspace(name.as_bytes()).is_none());
-        self.owed.extend(dropped.chain(vanished).map(|name| name_of(name)));
-    }
-
-    /// True if the keys of all dropped keyspaces have been removed from this shard.
-    pub(crate) fn are_gone(&self) -> bool {
-        self.owed.is_empty() && self.begun.is_none()
-    }
-
-    /// Marks the dropped keyspace that is being removed as done: all its keys were scanned, and their removals are
-    /// durable.
-    pub(super) fn surveyed(&mut self) {
-        self.removed += u64::from(self.begun.take().is_some());
-    }
-}
 
 /// Starts removing the keys of the next dropped keyspace, if any. Does nothing while another keyspace is being removed.
 /// Also does nothing during a bulk import, which may contain keys of the dropped keyspace.

@@ -14,136 +14,20 @@
 //! No client reads the range until the second session has ended. That session fetches objects that were lost in
 //! transit, or skipped because their key already had an object. The store makes one bulk change at a time.
 
-use std::collections::{BTreeSet, VecDeque};
+pub(crate) mod state;
 
-use bytes::Bytes;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::hints;
 use super::record_check::RecordChunk;
-use super::scheduler::PullTask;
 use crate::causality::Hlc;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
-use crate::limits::{INGEST_AFTER, INGEST_BYTES};
-use crate::now::Instant;
-use crate::object::KeyedObject;
-use crate::probe::{self, Probe};
-use crate::ring::{ReplicaGroup, TokenRange, VNode};
+use crate::limits::INGEST_BYTES;
+use crate::ring::VNode;
 use crate::watch::feed;
-
-/// The bulk writes to the sorted store: the batch being collected, and the write in progress.
-#[derive(Debug, Default)]
-pub(crate) struct Ingest {
-    gathered: Batch,
-    /// The time at which the batch of objects for bulk import is written to the store, even if it is not full.
-    leaves_at: Option<Instant>,
-    under_way: Option<BulkWrite>,
-}
-
-#[derive(Debug, Default)]
-struct Batch {
-    objects: Vec<KeyedObject>,
-    chunks: Vec<RecordChunk>,
-    bytes: usize,
-    vnodes: BTreeSet<VNode>,
-    /// The vnode whose large bulk import has claimed this batch. A batch admits only one large import; the others wait
-    /// for a later batch.
-    large: Option<VNode>,
-    /// The repair pulls that added to this bulk import batch. Each runs again once the batch is in the store.
-    tasks: Vec<PullTask>,
-}
-
-/// A bulk write that the store is executing: either an import of objects into empty ranges, or the removal of whole
-/// vnodes.
-#[derive(Debug, Default)]
-struct BulkWrite {
-    /// The remaining store commands of this bulk write, issued one at a time.
-    later: VecDeque<Effect>,
-    vnodes: BTreeSet<VNode>,
-    tasks: Vec<PullTask>,
-    /// True if this bulk write drops the vnodes' data, false if it imports data into them.
-    is_drop: bool,
-    /// True if the ring has changed since this bulk write began.
-    is_outdated: bool,
-}
-
-impl Ingest {
-    /// Adds the objects that a repair pull has fetched to the next bulk import batch.
-    pub(super) fn gather(&mut self, task: PullTask, objects: Vec<KeyedObject>, now: Instant) {
-        let batch = &mut self.gathered;
-        batch.bytes += objects.iter().map(KeyedObject::bytes).sum::<usize>();
-        batch.objects.extend(objects);
-        batch.vnodes.insert(task.group.vnode);
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-    }
-
-    /// Adds a page of raw stored records, which covers the range `tokens`, to the next bulk import batch.
-    pub(super) fn gather_records(&mut self, group: ReplicaGroup, tokens: TokenRange, records: Bytes, now: Instant) {
-        if records.is_empty() {
-            return;
-        }
-        let batch = &mut self.gathered;
-        batch.bytes += records.len() + size_of::<RecordChunk>();
-        batch.chunks.push(RecordChunk { copies: group.copies, tokens, records });
-        batch.vnodes.insert(group.vnode);
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-    }
-
-    /// Records that the repair session `task` has added all its objects to the bulk import batch. The session runs
-    /// again once the store has written that batch.
-    pub(super) fn finish(&mut self, task: PullTask, now: Instant) {
-        self.gathered.tasks.push(task);
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-    }
-
-    /// Applies backpressure to bulk imports. Returns true if the import of `vnode` may request more data, and false
-    /// while the store cannot keep up. `received` is the number of bytes that the import has received so far.
-    ///
-    /// Each batch admits only one large import. The batch then covers a single token range, which the store can write
-    /// directly as a sorted file.
-    pub(super) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
-        if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
-            return false;
-        }
-        if received < INGEST_BYTES / 2 {
-            return true;
-        }
-        self.leaves_at.get_or_insert(now + INGEST_AFTER);
-        *self.gathered.large.get_or_insert(vnode) == vnode
-    }
-
-    /// True if a bulk write to `vnode` is being collected or executed.
-    pub(super) fn has(&self, vnode: VNode) -> bool {
-        self.gathered.vnodes.contains(&vnode) || self.under_way.iter().any(|write| write.vnodes.contains(&vnode))
-    }
-
-    pub(super) fn is_under_way(&self) -> bool {
-        self.under_way.is_some()
-    }
-
-    /// True if repair must wait for a bulk drop of vnodes to finish, because the ring has changed during the drop. This
-    /// node may be a replica of those vnodes again. Repair would then skip objects that are still present but about to
-    /// be dropped.
-    pub(super) fn delays_pulls(&self) -> bool {
-        self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
-    }
-
-    /// The time at which the collected bulk import batch is due to be written to the store.
-    pub(super) fn next_at(&self) -> Option<Instant> {
-        if self.under_way.is_some() { None } else { self.leaves_at }
-    }
-
-    /// Discards the collected bulk import batch after a change of the cluster view. The affected replica groups are
-    /// compared again later.
-    pub(super) fn forget(&mut self) {
-        (self.gathered, self.leaves_at) = (Batch::default(), None);
-        if let Some(write) = &mut self.under_way {
-            probe::reach(Probe::RingChangesDuringBulkWrite);
-            (write.tasks, write.later, write.is_outdated) = (Vec::new(), VecDeque::new(), true);
-        }
-    }
-}
+use state::{Batch, BulkWrite};
 
 /// Writes the collected bulk import batch to the store if it is large or old enough.
 pub(super) fn proceed(cx: &mut Context<'_>) {

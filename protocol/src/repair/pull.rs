@@ -21,36 +21,39 @@
 //! is pulled once more. A pull pauses when the rate limiter requires it. Merging never overwrites, so neither the order
 //! of objects nor concurrent writes matter.
 
+use core::time::Duration;
+use std::collections::VecDeque;
+
 use super::messages::SourceState;
 use super::scheduler::{PullTask, Urgency};
-use super::store_scan::{ScanRequester, Task};
-use super::tree_node::{NodeDigest, TreeNode};
+use super::store_scan::operation::{ScanRequester, Task};
+use super::tree_node::TreeNode;
 use super::{store_scan, wounds};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::limits::{FULL_DISK_PAUSE, INGEST_PAUSE, PULL_ANSWER_MIN, PULL_TIME_MAX, SILENT_SOURCE_PAUSE_MAX};
+use crate::limits::{FULL_DISK_PAUSE, INGEST_PAUSE, PULL_TIME_MAX, SILENT_SOURCE_PAUSE_MAX};
 use crate::node::PeerShard;
-use crate::now::Instant;
-use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::ring::{ReplicaGroup, Token, TokenRange};
-use crate::ticket::{Lsn, Ticket};
+use crate::ring::ReplicaGroup;
+use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
-use changes::ChangePull;
+use change_pull::ChangePull;
+use operation::{Pull, PullStage};
+use requests::Step;
+
 pub(crate) use changes::on_changes;
 pub(crate) use comparison::compared;
 pub(super) use comparison::surveyed;
-use core::time::Duration;
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use records::on_records;
-use requests::{Step, WantedNode};
-use std::collections::{BTreeSet, VecDeque};
 
+mod change_pull;
 mod changes;
 mod comparison;
 mod merging;
+pub(crate) mod operation;
 mod records;
 mod requests;
 
@@ -65,86 +68,6 @@ impl SourceState {
         let cursor = has_cursors.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
-}
-
-/// A repair pull in progress, which fetches the objects that this replica lacks from one source replica.
-#[derive(Debug)]
-pub(crate) struct Pull {
-    task: PullTask,
-    source: PeerShard,
-    epoch: u64,
-    /// The deadline of this repair pull. Without it the pull might never end, because the other replica may always have
-    /// more objects to send.
-    end: Instant,
-    /// The state that the source replica reported in its first answer to this repair pull.
-    source_state: Option<SourceState>,
-    /// The progress of the pull's incremental phase, which fetches the objects that the source replica has written
-    /// since the previous pull. `None` outside that phase.
-    changes: Option<ChangePull>,
-    /// True once this repair session has merged all of the source replica's recent changes. This replica should then
-    /// have everything that the source had at its first answer.
-    is_caught_up: bool,
-    /// One flag for each object in the source replica's latest answer. It is true if incremental repair should already
-    /// have delivered that object.
-    covered: Vec<bool>,
-    /// The objects of the latest answer that have not been merged yet, each with its flag from `covered`.
-    unmerged: VecDeque<(KeyedObject, bool)>,
-    /// The local log position to save as [`PullPosition::own`](super::scheduler::PullPosition::own). The next repair
-    /// session sends the hashes of all local objects written after this position, so that the source replica can skip
-    /// them.
-    own: Lsn,
-    /// The Merkle tree nodes that are still to be compared.
-    parts: Vec<TreeNode>,
-    /// The stack of Merkle tree nodes whose objects are still to be fetched.
-    wanted_nodes: Vec<WantedNode>,
-    /// The Merkle tree nodes that contain corrupt local objects. They are fetched last. Comparing digests cannot find
-    /// them, because a digest is stored separately and stays correct when its object is corrupted.
-    damaged: Vec<WantedNode>,
-    /// The stack of Merkle tree nodes whose objects are still to be imported in bulk, without merging.
-    fills: Vec<WantedNode>,
-    /// The token range that the current bulk import has yet to fetch.
-    filling: Option<TokenRange>,
-    /// The total size in bytes of the raw records that this pull has received for bulk import.
-    record_bytes: usize,
-    has_filled: bool,
-    /// The Merkle tree node whose transfer is incomplete, and the hashes of its objects received so far.
-    begun: Option<(TreeNode, BTreeSet<u64>)>,
-    stage: PullStage,
-    has_objects: bool,
-    /// Set if this shard has refused to store an object. The pull then ends as failed, even if all other merges
-    /// succeed.
-    refusal: Option<Refusal>,
-}
-
-#[derive(Debug)]
-enum PullStage {
-    Naming,
-    FetchingChanges {
-        first: Token,
-    },
-    Comparing {
-        parts: Vec<TreeNode>,
-        own: Option<Vec<NodeDigest>>,
-        theirs: Option<Vec<NodeDigest>>,
-    },
-    Listing {
-        wanted_nodes: Vec<WantedNode>,
-    },
-    Fetching {
-        wanted_nodes: Vec<WantedNode>,
-        fills: bool,
-    },
-    FetchingRecords,
-    /// The repair session is deleting resurrected objects: a data loss brought them back locally after the other
-    /// replicas had purged them. `objects` holds the fetched objects, which are merged afterwards.
-    Doubting {
-        objects: Vec<KeyedObject>,
-    },
-    Merging {
-        left: usize,
-    },
-    Resting,
-    Settling,
 }
 
 /// Starts a repair pull, or postpones it if the replica to pull from is unreachable.
@@ -323,27 +246,4 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
     let pause = if pull.refusal == Some(Refusal::DiskFull) { FULL_DISK_PAUSE } else { Duration::ZERO };
     cx.state.repair.rounds.ended(pull.task, false, cx.now.instant + pause);
     cx.state.repair.rounds.came(pull.task, false, cx.now.instant + pause);
-}
-
-impl Pull {
-    pub(crate) fn group(&self) -> ReplicaGroup {
-        self.task.group
-    }
-
-    pub(crate) fn source(&self) -> PeerShard {
-        self.source
-    }
-
-    /// How long this repair pull waits for an answer from the other replica. The timeout doubles with each consecutive
-    /// failure.
-    fn patience(&self) -> Duration {
-        PULL_ANSWER_MIN * (1 << self.task.patience)
-    }
-
-    /// True if an answer from the source replica is valid for this repair pull. The answer must have the pull's
-    /// topology epoch, and the source must not have lost data since its first answer.
-    fn accept_answer(&mut self, epoch: u64, source_state: SourceState) -> bool {
-        let first = *self.source_state.get_or_insert(source_state);
-        epoch == self.epoch && source_state.incarnation == first.incarnation
-    }
 }

@@ -4,58 +4,19 @@
 //! total number of fetches is limited. If that limit is reached or a fetch gets no answer, the whole replica group is
 //! compared instead.
 
+pub(crate) mod operation;
+pub(crate) mod state;
+
 use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::{InFlight, Operation, Progress};
+use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{PEER_WAIT_MAX, READ_REPAIRS_MAX};
 use crate::node::{NodeId, PeerShard};
-use crate::object::EncodedObject;
 use crate::replica;
-use crate::ring::{ObjectKey, Token, shard_of};
+use crate::ring::{ObjectKey, shard_of};
 use crate::ticket::Ticket;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
-use std::collections::BTreeMap;
-
-/// A read repair in progress: the fetch of `key` from `holder`, a replica with a newer version.
-#[derive(Debug)]
-pub(crate) struct ReadRepair {
-    key: ObjectKey,
-    holder: NodeId,
-}
-
-/// A shard's read repair state. It tracks the fetches in progress. It also notes when a peer reports a stale key under
-/// a topology that this node has not adopted yet.
-#[derive(Debug, Default)]
-pub(crate) struct Repairs {
-    /// The keys that read repair is fetching, by token. If a key is reported as stale again during its fetch, the value
-    /// names the replica to fetch it from next.
-    under_way: BTreeMap<Token, Option<NodeId>>,
-    /// The highest topology epoch in which a peer has reported a stale key prematurely. A report is premature if this
-    /// node has not reached that epoch, and does not replicate the key yet.
-    early: Option<u64>,
-}
-
-impl Repairs {
-    fn note_early(&mut self, epoch: u64) {
-        self.early = self.early.max(Some(epoch));
-    }
-
-    /// Returns true if a peer has reported a stale key prematurely, before this node adopted the topology that makes it
-    /// a replica of the key. Call it on entering the topology `epoch`; it clears the reports up to that epoch.
-    pub(super) fn take_early(&mut self, epoch: u64) -> bool {
-        let had_some = self.early.is_some();
-        self.early = self.early.filter(|early| epoch < *early);
-        had_some
-    }
-}
-
-/// Identifies a replica whose copy of a key is stale. It is detected by a read, or by a missing write acknowledgement.
-#[derive(Debug)]
-pub(crate) enum Finding {
-    /// The local replica is stale and lacks `object`.
-    Here { key: ObjectKey, object: EncodedObject },
-    /// The replica `behind` lacks a version of `key` that `holder` has.
-    There { key: ObjectKey, behind: NodeId, holder: NodeId },
-}
+use operation::{ReadRepair, compare, compare_with_all};
+use state::Finding;
 
 pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut Context<'_>) {
     match finding {
@@ -115,24 +76,6 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// The fallback when read repair cannot fetch `key`: schedules anti-entropy repair of the key's whole replica group
-/// from `holder`.
-fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
-    cx.state.stats.read_repairs_dropped += 1;
-    if let Some(group) = cx.state.group(key) {
-        cx.state.repair.rounds.missed(group, holder, cx.now.instant);
-    }
-}
-
-/// Schedules pulls of the key's whole replica group from all other replicas, because it is unknown which of them has
-/// the missing version.
-pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
-    cx.state.stats.read_repairs_dropped += 1;
-    if let Some(group) = cx.state.group(key) {
-        cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
-    }
-}
-
 pub(crate) fn fetched(
     ticket: Ticket,
     (from, epoch): (NodeId, u64),
@@ -158,27 +101,6 @@ pub(crate) fn fetched(
         | FetchAnswer::Covered
         | FetchAnswer::Checked(_) => {
             compare(&repair.key, repair.holder, cx);
-        }
-    }
-}
-
-impl ReadRepair {
-    pub(crate) fn link_down(&mut self, node: NodeId, cx: &mut Context<'_>) -> Progress {
-        if node == self.holder { self.woken(cx) } else { Progress::Waits }
-    }
-
-    pub(crate) fn woken(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.end(cx);
-        compare_with_all(&self.key, cx);
-        Progress::Settled
-    }
-
-    /// Ends this read repair fetch. If the key was reported as stale again meanwhile, queues a new fetch from the
-    /// replica named in that report.
-    fn end(&self, cx: &mut Context<'_>) {
-        if let Some(Some(holder)) = cx.state.repair.repairs.under_way.remove(&self.key.token()) {
-            let (key, behind) = (self.key.clone(), cx.state.view.me);
-            cx.state.repair.findings.push(Finding::There { key, behind, holder });
         }
     }
 }

@@ -8,10 +8,10 @@
 
 use bytes::Bytes;
 
-use super::RepairState;
 use super::history::FormerRun;
 use super::messages::RepairCursor;
 use super::scheduler::PullPosition;
+use super::state::RepairState;
 use crate::boot::Boot;
 use crate::encoding::{Field, fields, read_body};
 use crate::limits::SAVED_PAIRS_MAX;

@@ -12,137 +12,40 @@
 //! A repair pull sends the same request to the other replica and to the local store, and compares the answers.
 
 use core::time::Duration;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use super::change_scan::ChangeScan;
-use super::digest_sums::DigestSums;
+use super::hints::state::own_vnodes;
 use super::messages::{ChangeAnswer, ChangeAsk, SourceState, Wanted};
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{TreeNode, mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull};
-use crate::causality::Hlc;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SURVEYS_BYTES_MAX, SURVEYS_MAX,
-    SURVEYS_PEER_MAX,
+    OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
 };
-use crate::node::PeerShard;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::replica::PeerRequest;
+use crate::replica::peer_request::PeerRequest;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
-use crate::ticket::{Lsn, Ticket};
+use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
-use export::RecordExport;
+use operation::{RecordExport, ScanRequester, StoreScan, Task};
+use peer_scan::PeerSurvey;
+
 pub(crate) use export::exported;
 
 mod export;
+pub(crate) mod operation;
+pub(crate) mod peer_scan;
 
 /// The shortest possible pause between scan steps. It yields to the event loop, so that client requests can run.
 const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum ScanRequester {
-    /// The scan was requested by one of this shard's own repair pulls, identified by its operation ID.
-    Pull(Ticket),
-    Peer(PeerRequest),
-    /// The scan serves this shard's own housekeeping: counting or removing hints, or removing dropped keyspaces.
-    Own,
-}
-
-/// A store scan in progress for a peer. There is at most one per peer shard and replica group.
-#[derive(Debug)]
-pub(crate) struct PeerSurvey {
-    peer: PeerShard,
-    group: ReplicaGroup,
-    ticket: Ticket,
-    /// Bytes of the objects that the scan holds.
-    bytes: usize,
-}
-
-/// The purpose of a store scan. Where a variant lists Merkle tree nodes (`parts`), these belong to one replica group,
-/// and are sorted and disjoint.
-#[derive(Debug)]
-pub(crate) enum Task {
-    /// Computes the digests of Merkle tree nodes.
-    Compare(DigestSums),
-    /// Finds recently written objects, for incremental repair.
-    Changes(ChangeScan),
-    /// Lists the hashes of all objects under the Merkle tree nodes `parts`.
-    List { parts: Vec<TreeNode>, marks: Vec<Vec<u64>> },
-    /// Collects objects that the requester lacks.
-    Give {
-        wanted: Vec<(TreeNode, BTreeSet<u64>)>,
-        objects_max: usize,
-        objects: Vec<KeyedObject>,
-        lsns: Vec<Lsn>,
-        bytes: usize,
-        left: u16,
-    },
-    /// Deletes objects that a data loss has resurrected. The scan covers the Merkle tree nodes `parts`. It deletes each
-    /// object whose hash is in `marks`, unless the object has changed since `until`.
-    Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
-    /// Reads raw stored records for a peer that is filling an empty range in bulk.
-    Export(RecordExport),
-    /// Reads nothing. Tells the replica that requested an incremental repair that its cursor (a position in this
-    /// shard's log) is invalid.
-    RefuseCursor,
-    /// Removes the stored hints that all replicas have already received.
-    Forget,
-    /// Counts the stored hints at startup.
-    Count,
-    /// Removes the keys of a dropped keyspace.
-    RemoveDropped,
-}
-
-/// A scan of the local store that is in progress.
-#[derive(Debug)]
-pub(crate) struct StoreScan {
-    requester: ScanRequester,
-    group: ReplicaGroup,
-    task: Task,
-    /// The state of this shard when the scan began.
-    source_state: SourceState,
-    /// The epoch in which the scan began.
-    epoch: u64,
-    /// The token ranges still to be read, in ascending order.
-    rest: VecDeque<TokenRange>,
-}
-
-impl Task {
-    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>) -> Task {
-        Task::Compare(DigestSums::new(group, parts))
-    }
-
-    pub(crate) fn list(parts: Vec<TreeNode>) -> Task {
-        Task::List { marks: vec![Vec::new(); parts.len()], parts }
-    }
-
-    /// True if the scan's next page needs full objects rather than digests.
-    fn reads_objects(&self) -> bool {
-        match self {
-            Task::Changes(scan) => scan.reads_objects(),
-            Task::Give { .. } | Task::Doubt { .. } | Task::Count => true,
-            Task::Compare(_)
-            | Task::List { .. }
-            | Task::Export(_)
-            | Task::RefuseCursor
-            | Task::Forget
-            | Task::RemoveDropped => false,
-        }
-    }
-
-    fn give(wanted: Vec<Wanted>, objects_max: u16) -> Task {
-        let wanted = wanted.into_iter().map(|Wanted { part, known }| (part, known.into_iter().collect())).collect();
-        let objects_max = usize::from(objects_max).min(probe::small(OBJECTS_ANSWER_MAX));
-        Task::Give { wanted, objects_max, objects: Vec::new(), lsns: Vec::new(), bytes: 0, left: 0 }
-    }
-}
 
 pub(crate) fn asked(
     question: PeerRequest,
@@ -391,7 +294,7 @@ impl StoreScan {
             Task::Forget => [bits.tokens(vnode)].into(),
             Task::Count => hints::places(&cx.state.view, cx.state.index, cx.state.shards),
             Task::RemoveDropped => {
-                let own = hints::own_vnodes(&cx.state.view, cx.state.index, cx.state.shards);
+                let own = own_vnodes(&cx.state.view, cx.state.index, cx.state.shards);
                 own.map(|vnode| bits.tokens(vnode)).collect()
             }
         };

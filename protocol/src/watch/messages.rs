@@ -5,8 +5,8 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::feed::{FeedFilter, FeedProgress};
+use super::identity::StateIdentity;
 use crate::access::Principal;
-use crate::causality::Hlc;
 use crate::limits::FEED_NOTIFICATION_BYTES;
 use crate::ring::ObjectKey;
 use crate::ticket::Origin;
@@ -77,19 +77,6 @@ pub enum ChangesOutcome {
     Refused(Refusal),
     /// The shard has reached its limit of watches. A retry can succeed once other watches have ended.
     TooManyWatches,
-}
-
-/// The extra fields that a `WATCH_GET` returns compared with a normal get. They identify the key's state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct StateIdentity {
-    /// The digest of the stored state; 0 if nothing is stored.
-    pub digest: u64,
-    /// The digest of the live values and their versions; 0 if there are none.
-    pub live_digest: u64,
-    /// If the node left expired values out of its answer, the latest of their expiry times. Otherwise 0.
-    pub expired_until: Hlc,
-    /// The time until the first live value expires, by the node's clock; zero if none expires.
-    pub expires_in: Duration,
 }
 
 /// The reply to a `WATCH_GET` request, as decoded by a client.

@@ -35,16 +35,19 @@
 pub mod feed;
 pub mod follower;
 mod following;
+mod identity;
 pub(crate) mod messages;
+pub(crate) mod reply;
 pub(crate) mod serve;
 pub(crate) mod state;
 mod tail;
+pub(crate) mod watches;
 
 pub use follower::{Follower, FollowerEvent};
 pub use following::{FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId, Following};
+pub use identity::StateIdentity;
 pub use messages::{
-    ChangesFilter, ChangesOutcome, ChangesQuery, ChangesReply, ChangesRequest, Notification, StateIdentity,
-    WatchedAnswer,
+    ChangesFilter, ChangesOutcome, ChangesQuery, ChangesReply, ChangesRequest, Notification, WatchedAnswer,
 };
 
 use crate::coordinator::context::Context;

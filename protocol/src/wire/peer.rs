@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::causality::{Ballot, Hlc};
 use crate::encoding::{fields, kinds, optional};
-use crate::key_list::replica::{KeyAnswer, KeyAsk};
+use crate::key_list::messages::{KeyAnswer, KeyAsk};
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::object::{EncodedObject, KeyedObject};

@@ -1,7 +1,7 @@
 //! Messages that are queued until a link opens. They are not encoded yet, because their deadlines must be converted to
 //! the receiver's clock first.
 
-use crate::key_list::replica::KeyAnswer;
+use crate::key_list::messages::KeyAnswer;
 use crate::register::vote::Vote;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 

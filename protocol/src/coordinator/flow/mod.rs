@@ -21,55 +21,28 @@
 //! 4. A write does not start while its quorum needs a peer that has fallen silent. If this node is cut off, the write
 //!    is thus refused, and its client can go elsewhere. Once started, it could only end as unknown.
 
+pub(crate) mod held_write;
+pub(crate) mod obstacle;
+pub(crate) mod state;
 mod window;
 mod windows;
 
 use core::time::Duration;
-use std::collections::{BTreeSet, VecDeque};
 
+use super::begin;
 use super::context::Context;
-use super::in_flight::{InFlight, Operation, Progress};
-use super::plan::{Access, Plan};
-use super::replica_set::ReplicaSet;
-use super::{Requester, begin};
-use crate::limits::{FREE_WRITE_BYTES, FREE_WRITES_A_SECOND, FREE_WRITES_BURST, HELD_WRITES_POLL, PEER_SILENT_AFTER};
-use crate::now::Instant;
+use super::in_flight::{InFlight, Operation};
+use super::plan::Plan;
+use super::progress::Progress;
+use super::requester::Requester;
+use crate::limits::PEER_SILENT_AFTER;
 use crate::planted::{Planted, is_planted};
-use crate::ring::Token;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 use crate::wire::request::DataRequest;
-pub(crate) use windows::Windows;
-
-#[derive(Debug, Default)]
-pub(crate) struct Flow {
-    pub(crate) windows: Windows,
-    /// The writes that wait for a window, or behind one that does, in the order of their arrival.
-    queued: VecDeque<Ticket>,
-    /// The writes that wait for a silent peer, or behind such a write of their key, in the order of their arrival.
-    parked: VecDeque<Ticket>,
-    parked_tokens: BTreeSet<Token>,
-    /// The time up to which the free rate is used up.
-    free_from: Instant,
-    /// When the first queued write was last examined.
-    polled_at: Instant,
-}
-
-/// A write that flow control has not started yet.
-#[derive(Debug)]
-pub(crate) struct HeldWrite {
-    requester: Requester,
-    request: DataRequest,
-    arrived: Instant,
-}
-
-/// What keeps a write from starting.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Obstacle {
-    ClosedWindow,
-    SilentPeer,
-}
+use held_write::HeldWrite;
+use obstacle::{Obstacle, obstacle, window_at};
 
 /// True if a write with this plan can start without being held.
 #[inline]
@@ -189,52 +162,6 @@ fn start(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-#[inline]
-fn obstacle(plan: &Plan, cx: &mut Context<'_>) -> Option<Obstacle> {
-    let (now, mut is_closed, mut silent) = (cx.now.instant, false, ReplicaSet::NONE);
-    let own = plan.me.map(usize::from);
-    for place in plan.quorum.replicas().places().filter(|place| Some(*place) != own) {
-        let Some(window) = window_at(plan, place, cx) else { continue };
-        is_closed |= window.holds_writers(now);
-        if window.is_silent(now) {
-            silent.set(place);
-        }
-    }
-    if !silent.is_empty() && needs_silent(plan, silent, cx) {
-        return Some(Obstacle::SilentPeer);
-    }
-    is_closed.then_some(Obstacle::ClosedWindow)
-}
-
-/// True if a peer in `among` has sent nothing at all for a while. A get that waits for it needs no budget to hedge.
-pub(super) fn is_any_silent(plan: &Plan, among: ReplicaSet, cx: &mut Context<'_>) -> bool {
-    let now = cx.now.instant;
-    among.places().any(|place| window_at(plan, place, cx).is_some_and(|window| window.is_silent(now)))
-}
-
-/// True if the quorum is possible only with the replicas in `silent`, or with fallback nodes that are silent too.
-#[cold]
-fn needs_silent(plan: &Plan, silent: ReplicaSet, cx: &mut Context<'_>) -> bool {
-    let (mut without, now) = (plan.clone(), cx.now.instant);
-    silent.places().for_each(|place| without.quorum.record_failure(place));
-    while !without.quorum.can_still_be_reached() {
-        let Some(place) = without.add_fallback(cx) else {
-            return plan.is_possible(cx) && !is_planted(Planted::SilenceIgnored);
-        };
-        if window_at(plan, place, cx).is_some_and(|window| window.is_silent(now)) {
-            without.quorum.record_failure(place);
-        }
-    }
-    false
-}
-
-/// The window of the node at index `place` of the preference list, if that node is reachable and has been asked.
-#[inline]
-fn window_at<'a>(plan: &Plan, place: usize, cx: &'a mut Context<'_>) -> Option<&'a mut window::Window> {
-    let peer = cx.peer_at(plan, place)?;
-    cx.state.flow.windows.get_mut(peer)
-}
-
 fn held_mut(ticket: Ticket, operations: &mut InFlight) -> Option<&mut HeldWrite> {
     match operations.get_mut(ticket) {
         Some(Operation::Held(held)) => Some(held),
@@ -244,42 +171,4 @@ fn held_mut(ticket: Ticket, operations: &mut InFlight) -> Option<&mut HeldWrite>
 
 fn has_waited(ticket: Ticket, time: Duration, operations: &mut InFlight, cx: &Context<'_>) -> bool {
     held_mut(ticket, operations).is_some_and(|held| time <= cx.now.instant - held.arrived)
-}
-
-impl Flow {
-    /// When [`finish_event`] or [`on_deadline`] must be called next. Time alone can open a window, and it refills the
-    /// free rate.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let poll = (!self.queued.is_empty()).then_some(self.polled_at + HELD_WRITES_POLL);
-        poll.into_iter().chain(self.windows.next_deadline()).min()
-    }
-
-    /// Puts the parked writes back at the front of the queue, to be examined again.
-    pub(crate) fn unpark(&mut self) {
-        self.parked_tokens.clear();
-        self.parked.append(&mut self.queued);
-        core::mem::swap(&mut self.parked, &mut self.queued);
-    }
-
-    /// Charges a write of `bytes` to the free rate. Returns false if the rate is used up.
-    fn take_free(&mut self, bytes: usize, now: Instant) -> bool {
-        const GAP: Duration = Duration::from_nanos(1_000_000_000 / FREE_WRITES_A_SECOND as u64);
-        let is_free = self.free_from <= now + GAP * FREE_WRITES_BURST;
-        if is_free {
-            self.free_from = self.free_from.max(now) + GAP * (1 + bytes / FREE_WRITE_BYTES) as u32;
-        }
-        is_free
-    }
-}
-
-impl HeldWrite {
-    /// The bytes of the request's payload that this operation holds in memory.
-    pub(super) fn bytes(&self) -> usize {
-        self.request.payload_bytes()
-    }
-
-    fn plan(&self, cx: &Context<'_>) -> Option<Plan> {
-        let (key, options) = (self.request.key().borrowed(), *self.request.options());
-        Plan::new(key, Access::Write, options, self.arrived, cx.state, cx.now).ok()
-    }
 }

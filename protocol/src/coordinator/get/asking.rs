@@ -4,9 +4,9 @@
 //! full object. The get asks more replicas if one fails, if hedging is due, or if the answers differ and full objects
 //! are needed. Fallback nodes are asked last and always send full objects.
 
-use super::Get;
+use super::operation::Get;
 use crate::coordinator::context::Context;
-use crate::coordinator::in_flight::Progress;
+use crate::coordinator::progress::Progress;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::EPOCH_RETRY_AFTER;
 use crate::ticket::Ticket;

@@ -15,12 +15,11 @@
 //!
 //! One get in [`COVERS_PER_CHECK`] asks for the object behind a covered answer, and compares it with the local copy.
 
-use super::Get;
+use super::operation::Get;
 use crate::coordinator::context::Context;
+use crate::coordinator::counted_cover::CountedCover;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::COVERS_PER_CHECK;
-use crate::node::NodeId;
-use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::ticket::Ticket;
@@ -38,16 +37,6 @@ pub(super) struct Covers {
     pub(super) answered: ReplicaSet,
     /// The replicas that have answered `Checked`.
     pub(super) checked: ReplicaSet,
-}
-
-/// A covered answer that has counted towards a quorum, for the simulator to check.
-#[derive(Clone, Debug)]
-pub struct CountedCover {
-    pub ticket: Ticket,
-    pub replica: NodeId,
-    pub policy: ConflictPolicy,
-    /// The result of the get.
-    pub object: Option<EncodedObject>,
 }
 
 impl Get {

@@ -7,7 +7,7 @@
 //!
 //! If the coordinator is the one that is behind, [`super::view_changed`] sends the write in the new epoch.
 
-use super::{Put, PutStage, push};
+use super::operation::{Put, PutStage, push};
 use crate::coordinator::context::Context;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::{EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER};

@@ -1,7 +1,7 @@
 //! Turns a write into a version: checks that the write is allowed, assigns its dot (unique write ID), and builds the
 //! key's new object.
 
-use super::{Put, PutStage};
+use super::operation::{Put, PutStage};
 use crate::causality::{ClockError, Dot, VersionVector};
 use crate::coordinator::context::Context;
 use crate::coordinator::plan::Plan;

@@ -1,18 +1,19 @@
 //! Coordinates a change of a register: queues it per key, chooses a ballot, and builds the record to propose.
 
 use super::ending::give_up;
+use super::operation::{Register, RegisterStage};
 use super::requests::{EditsMade, Effect, Failure};
 use super::rounds::{accept, ask};
-use super::{Register, RegisterStage, attempt_time, get_mut, replan, take};
+use super::{attempt_time, get_mut, replan, take};
 use crate::causality::{Ballot, ClockError};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::REGISTER_CLIENTS_MAX;
 use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::register::OlderOutcomes;
-use crate::register::acceptor::Ask;
 use crate::register::edit::EditId;
 use crate::register::record::RegisterRecord;
+use crate::register::voting::Ask;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;

@@ -1,6 +1,7 @@
 //! Ends the requests of a register: replies to them, and lets the next request of the key begin.
 
-use super::{Register, get_mut, has_majority, pause, take};
+use super::operation::Register;
+use super::{get_mut, has_majority, pause, take};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};

@@ -2,16 +2,17 @@
 
 use super::changing::enter;
 use super::ending::succeed;
+use super::operation::{Register, RegisterStage};
 use super::requests::RegisterRequest;
 use super::rounds::{accept, ask};
-use super::{Register, RegisterStage, has_majority, take};
+use super::{has_majority, take};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::planted::{Planted, is_any_planted, is_planted};
-use crate::register::acceptor::Ask;
 use crate::register::record::RegisterRecord;
+use crate::register::voting::Ask;
 use crate::ticket::Ticket;
 
 /// Asks the replicas of a register for their state. The first round (`is_first`) asks only as many replicas as a quorum

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::causality::Ballot;
-use crate::coordinator::Requester;
 use crate::coordinator::context::{Context, refused};
 use crate::coordinator::lifetime::ValueLifetime;
 use crate::coordinator::plan::Plan;
+use crate::coordinator::requester::Requester;
 use crate::limits::EDIT_ANSWERS_BYTES_MAX;
 use crate::now::{Instant, Now};
 use crate::register::OlderOutcomes;
 use crate::register::edit::{Edit, Edited};
 use crate::register::record::{RegisterRecord, Rejection, Verdict, Version};
-use crate::repair::read_repair;
+use crate::repair::read_repair::operation::compare_with_all;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
-use crate::watch::state::reply_of_register;
+use crate::watch::reply::reply_of_register;
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 use crate::wire::request::{Action, Change};
 
@@ -243,7 +243,7 @@ fn answers_bytes(answers: &EditAnswers) -> usize {
 pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
     match pull {
         Some(pull) => cx.state.repair.merged.push((pull, outcome)),
-        None if outcome.is_err() => read_repair::compare_with_all(key, cx),
+        None if outcome.is_err() => compare_with_all(key, cx),
         None => {}
     }
 }

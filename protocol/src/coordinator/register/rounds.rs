@@ -2,9 +2,10 @@
 
 use super::changing::{enter, write};
 use super::ending::{agreed, give_up, give_way};
+use super::operation::{Register, RegisterStage};
 use super::reading::{conclude_read, read_again};
 use super::requests::RegisterRequest;
-use super::{Register, RegisterStage, get_mut, pause, woken};
+use super::{get_mut, pause, woken};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
@@ -12,10 +13,10 @@ use crate::coordinator::replica_set::ReplicaSet;
 use crate::limits::REGISTER_TRY_MAX;
 use crate::node::NodeId;
 use crate::planted::is_any_planted;
-use crate::register::OlderOutcomes;
-use crate::register::acceptor::{self, Ask, Asker};
 use crate::register::record::RegisterRecord;
 use crate::register::vote::Vote;
+use crate::register::voting::{Ask, Asker};
+use crate::register::{OlderOutcomes, acceptor};
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;

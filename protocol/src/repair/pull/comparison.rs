@@ -1,15 +1,16 @@
 //! The Merkle tree comparison of a pull: compares local digests with the source's and descends where they differ, so
 //! that only differing ranges are listed and fetched.
 
+use super::operation::{Pull, PullStage};
 use super::requests::WantedNode;
-use super::{Pull, PullStage, fail, go_on, merging, pull_from};
+use super::{fail, go_on, merging, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::limits::{FEW_OBJECTS, MERGED_OBJECTS_MAX, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
 use crate::repair::messages::SourceState;
-use crate::repair::store_scan::Task;
+use crate::repair::store_scan::operation::Task;
 use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;

@@ -4,7 +4,8 @@
 //! A data loss may have resurrected deleted objects on the source. Old objects from such a source are therefore
 //! accepted only if no more reliable source is known.
 
-use super::{Pull, PullStage, fail, go_on, pull_from};
+use super::operation::{Pull, PullStage};
+use super::{fail, go_on, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
@@ -15,10 +16,12 @@ use crate::planted::{Planted, is_any_planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::SourceState;
 use crate::repair::rate_limiter::RepairTraffic;
-use crate::repair::store_scan::{self, ScanRequester, Task};
+use crate::repair::state::RepairState;
+use crate::repair::store_scan::operation::{ScanRequester, Task};
 use crate::repair::tree_node::TreeNode;
-use crate::repair::{RepairState, ingest};
-use crate::replica::{self, PulledBy};
+use crate::repair::{ingest, store_scan};
+use crate::replica;
+use crate::replica::merge::PulledBy;
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 

@@ -4,7 +4,8 @@
 //! The records are validated outside the executor thread ([`crate::repair::RecordCheck`]). Objects in the other
 //! replica's memtable are not included; the comparison that follows the import fetches them.
 
-use super::{Pull, PullStage, fail, go_on, pull_from};
+use super::operation::{Pull, PullStage};
+use super::{fail, go_on, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::limits::{FILL_RANGE_OBJECTS, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN};

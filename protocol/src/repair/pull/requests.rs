@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Pull, PullStage};
+use super::operation::{Pull, PullStage};
 use crate::coordinator::context::Context;
 use crate::limits::{
     COMPARE_PARTS_MAX, FILL_OBJECTS, MERGED_OBJECTS_MAX, OBJECTS_ANSWER_MAX, PART_LEVEL_MAX, PART_OBJECTS_MAX,

@@ -3,36 +3,16 @@
 
 use bytes::Bytes;
 
-use super::{StoreScan, Task, go_on, take_room};
+use super::operation::{RecordExport, StoreScan, Task};
+use super::{go_on, take_room};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::limits::RECORDS_BYTES_MAX;
 use crate::repair::messages::RecordPage;
 use crate::repair::rate_limiter::RepairTraffic;
-use crate::ring::{Token, TokenRange};
+use crate::ring::Token;
 use crate::ticket::Ticket;
-
-/// The state of a peer's request for a page of raw stored records, which the peer will import in bulk.
-#[derive(Debug)]
-pub(crate) struct RecordExport {
-    tokens: TokenRange,
-    /// The memory reserved for the requested page of records, in bytes.
-    reserved: usize,
-    pub(super) page: Option<RecordPage>,
-}
-
-impl RecordExport {
-    pub(super) fn new(tokens: TokenRange) -> RecordExport {
-        RecordExport { tokens, reserved: 0, page: None }
-    }
-
-    /// Returns an empty page, which makes the peer request the same range again later. Sent when no memory is available
-    /// for the data.
-    fn no_progress(&self) -> RecordPage {
-        RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
-    }
-}
 
 impl StoreScan {
     /// Asks the store for a page of raw data for a peer's bulk import. Does nothing for other kinds of scan, or if the

@@ -40,6 +40,7 @@
 
 mod cursor;
 mod downtimes;
+pub(crate) mod feeds;
 mod follower;
 mod messages;
 pub(crate) mod scan;

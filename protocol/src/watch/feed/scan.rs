@@ -6,61 +6,25 @@
 //! continues from the time at which the scan began. The write is then found in the buffer of recent writes, or by
 //! another scan.
 
-use super::serve::{self, FeedPosition, FeedRequest, Page};
-use super::tail::TailPosition;
-use super::{FeedProgress, FeedStart, FeedStatus};
+pub(crate) mod operation;
+
+use super::feeds::FeedRequest;
+use super::serve::{FeedPosition, Page};
+use super::{FeedProgress, FeedStart, FeedStatus, serve};
 use crate::causality::Hlc;
 use crate::coordinator::context::{Context, CoreState};
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
-use crate::encoding::fields;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{FEED_OVERLAP, FEED_SCANS_MAX, SCAN_RANGES_MAX};
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::hints::own_vnodes;
+use crate::repair::hints::state::own_vnodes;
 use crate::ring::{ReplicaGroup, Token, TokenRange};
-use crate::ticket::{Lsn, Ticket};
+use crate::ticket::Ticket;
 use crate::watch::state;
 use crate::wire::reply::Refusal;
-
-/// The progress of a feed's scan of the store.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ScanPosition {
-    /// The first token that is still to be read.
-    next: Token,
-    /// The position at which the feed continues after the scan, so that it misses no concurrent write. It was the end
-    /// of the shard's buffer of recent writes just before the scan began. The field `watermark` holds that time.
-    tail: TailPosition,
-    watermark: Hlc,
-}
-
-fields!(ScanPosition: next, tail, watermark);
-
-/// A feed request that is waiting for the store to read one page.
-#[derive(Debug)]
-pub(crate) struct FeedScan {
-    request: FeedRequest,
-    position: ScanPosition,
-    method: Method,
-    /// The last token of the requested ranges.
-    last: Token,
-    /// The generation of the shard's buffer of recent writes when the page read began. A new generation means that
-    /// objects may have changed without a recorded write, so the page may be incomplete.
-    generation: u64,
-}
-
-/// How a feed's scan reads a virtual node from the store.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Method {
-    /// Lists the names of the keyspace's keys.
-    Names,
-    /// Reads the digests of the objects whose log sequence number is greater than this one.
-    After(Lsn),
-    /// Reads all objects of the virtual node, but reports only those newer than the tombstone purge horizon. The feed
-    /// has already seen all older writes.
-    Recent,
-}
+use operation::{FeedScan, Method, ScanPosition};
 
 /// Starts reading the page of a feed's scan at `position`, or the first page if `position` is `None`.
 pub(super) fn begin(

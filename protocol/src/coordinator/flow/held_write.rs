@@ -1,0 +1,27 @@
+//! A write that waits for flow control.
+
+use crate::coordinator::context::Context;
+use crate::coordinator::plan::{Access, Plan};
+use crate::coordinator::requester::Requester;
+use crate::now::Instant;
+use crate::wire::request::DataRequest;
+
+/// A write that flow control has not started yet.
+#[derive(Debug)]
+pub(crate) struct HeldWrite {
+    pub(super) requester: Requester,
+    pub(super) request: DataRequest,
+    pub(super) arrived: Instant,
+}
+
+impl HeldWrite {
+    /// The bytes of the request's payload that this operation holds in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        self.request.payload_bytes()
+    }
+
+    pub(super) fn plan(&self, cx: &Context<'_>) -> Option<Plan> {
+        let (key, options) = (self.request.key().borrowed(), *self.request.options());
+        Plan::new(key, Access::Write, options, self.arrived, cx.state, cx.now).ok()
+    }
+}

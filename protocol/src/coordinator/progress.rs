@@ -1,0 +1,16 @@
+//! The result of one step of an operation.
+
+use crate::now::Instant;
+
+/// What an operation reports after handling an event: whether it is still waiting, has replied, or has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[must_use]
+pub(crate) enum Progress {
+    Waits,
+    /// The operation waits, and its timer is set to this time.
+    WaitsUntil(Instant),
+    /// The reply has been sent. The operation keeps waiting for the remaining replicas, unless
+    /// [`REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
+    Replied,
+    Settled,
+}

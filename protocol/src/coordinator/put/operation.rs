@@ -1,0 +1,294 @@
+//! The state machine of one put or delete: appends and replicates the version, counts acknowledgements, and replies.
+
+use bytes::Bytes;
+
+use super::resend::Resend;
+use crate::causality::VersionVector;
+use crate::coordinator::context::Context;
+use crate::coordinator::missed;
+use crate::coordinator::plan::Plan;
+use crate::coordinator::progress::Progress;
+use crate::coordinator::requester::Requester;
+use crate::event::LoadResult;
+use crate::limits::FALLBACK_AFTER;
+use crate::node::NodeId;
+use crate::now::Instant;
+use crate::object::EncodedObject;
+use crate::replica::merge::note_hint;
+use crate::ring::ObjectKey;
+use crate::ticket::{Lsn, Ticket};
+use crate::view::ConflictPolicy;
+use crate::wire::peer::PeerMessage;
+use crate::wire::reply::{DataReply, Refusal};
+use crate::wire::request::DataRequest;
+
+#[derive(Debug)]
+pub(crate) struct Put {
+    pub(super) requester: Requester,
+    pub(crate) plan: Plan,
+    pub(super) key: ObjectKey,
+    pub(super) stage: PutStage,
+    pub(super) resend: Resend,
+}
+
+#[derive(Debug)]
+pub(super) enum PutStage {
+    /// The write is not in the log yet and has had no effect. `seen` is the version vector decoded from the client's
+    /// causal `context`. `value` is `None` for a delete.
+    Waiting { context: Bytes, seen: VersionVector, value: Option<Bytes> },
+    /// The write is appended as log record `lsn` and is being replicated. `object` is the key's full state including
+    /// the write. `begun` is the time of the append, `own_at` the time at which the local copy became durable.
+    Storing { object: EncodedObject, lsn: Lsn, begun: Instant, own_at: Option<Instant> },
+    /// The requester has its reply, but some replicas have not answered yet.
+    Replied,
+}
+
+impl Put {
+    /// Returns the bytes that this write holds in memory: the request's payload before the log append, and the new
+    /// object afterwards.
+    pub(crate) fn bytes(&self) -> usize {
+        match &self.stage {
+            PutStage::Waiting { context, value, .. } => context.len() + value.as_ref().map_or(0, Bytes::len),
+            PutStage::Storing { object, .. } => object.bytes().len(),
+            PutStage::Replied => 0,
+        }
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.stage, PutStage::Waiting { .. })
+    }
+
+    /// Turns this operation into its original requester and request, so that it can be restarted. Returns `None` if the
+    /// write is already in the log.
+    pub(crate) fn into_request(self) -> Option<(Vec<Requester>, DataRequest)> {
+        let Put { requester, plan: Plan { options, .. }, key, stage, .. } = self;
+        let PutStage::Waiting { context, value, .. } = stage else { return None };
+        let request = match value {
+            Some(value) => DataRequest::Put { key, options, context, value },
+            None => DataRequest::Delete { key, options, context },
+        };
+        Some((vec![requester], request))
+    }
+
+    /// Returns the key to write, and whether its stored object must be loaded first. Returns `None` if the write is
+    /// already in the log.
+    pub(crate) fn wants(&self) -> Option<(&ObjectKey, bool)> {
+        let PutStage::Waiting { seen, .. } = &self.stage else { return None };
+        Some((&self.key, self.needs_load(seen)))
+    }
+
+    /// True if the stored object must be loaded before the write. A last-write-wins write without a causal context
+    /// needs no load: its timestamp is later than everything that this shard has stored, so it replaces any stored
+    /// object.
+    pub(super) fn needs_load(&self, seen: &VersionVector) -> bool {
+        !seen.is_empty() || self.plan.policy != ConflictPolicy::Lww
+    }
+
+    /// Creates the new version and appends it to the log, or refuses the write. Updates `current` to the key's new
+    /// object.
+    pub(crate) fn apply(&mut self, ticket: Ticket, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Progress {
+        let object = match self.make(current.as_deref(), cx) {
+            Ok(Some(object)) => object,
+            Ok(None) => {
+                cx.state.clock.await_bound(ticket);
+                return Progress::Waits;
+            }
+            Err(refusal) => return self.refuse(refusal, cx),
+        };
+        // Copy the key, so that nothing refers to the request's receive buffer any more and the buffer can be reused.
+        self.key = cx.copy_key(&self.key);
+        let lsn = cx.append(self.plan.group, &self.key, &object);
+        note_hint(self.plan.group, current.as_deref(), &object, cx);
+        if let Some(current) = current {
+            *current = LoadResult::Object { object: object.clone(), lsn };
+        }
+        let begun = cx.now.instant;
+        self.stage = PutStage::Storing { object, lsn, begun, own_at: self.plan.me.is_none().then_some(begun) };
+        self.replicate(ticket, cx)
+    }
+
+    /// Sends the object to all other replicas and waits for the local disk. Unreachable replicas count as failed.
+    pub(super) fn replicate(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        let PutStage::Storing { object, lsn, .. } = &self.stage else { return Progress::Waits };
+        let (me, lsn) = (self.plan.me.map(usize::from), *lsn);
+        for place in self.plan.quorum.replicas().places().filter(|place| Some(*place) != me) {
+            let peer = cx.peer_at(&self.plan, place);
+            if peer.is_some_and(|peer| cx.state.flow.windows.withholds(peer, cx.now.instant)) {
+                self.resend.withhold(place);
+                self.plan.quorum.record_failure(place);
+            } else if !push(&self.plan, place, (ticket, &self.key, object), cx) {
+                self.plan.quorum.record_failure(place);
+            }
+        }
+        let progress = match cx.await_durable(lsn, ticket) {
+            true => self.durable(ticket, cx),
+            // The outcome may already be decided if this node holds no copy.
+            false => self.conclude(ticket, cx),
+        };
+        match progress {
+            Progress::Waits if self.resend.has_withheld() => Progress::WaitsUntil(self.next_wake(cx)),
+            progress => progress,
+        }
+    }
+
+    /// Sends the write to fallback nodes until the write quorum can be reached. It is sent to at least `more` fallback
+    /// nodes in any case, if that many are available.
+    fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
+        let PutStage::Storing { object, .. } = &self.stage else { return };
+        while !self.plan.quorum.can_still_be_reached() || 0 < more {
+            let Some(place) = self.plan.add_fallback(cx) else { return };
+            if push(&self.plan, place, (ticket, &self.key, object), cx) {
+                more = more.saturating_sub(1);
+            } else {
+                self.plan.quorum.record_failure(place);
+            }
+        }
+    }
+
+    /// Returns when the write's timer should fire next. That is after [`FALLBACK_AFTER`] if fallback nodes or
+    /// replicas that are left behind could replace slow replicas, and at the latest at the write's deadline.
+    pub(super) fn next_wake(&self, cx: &Context<'_>) -> Instant {
+        let replicas = usize::from(self.plan.quorum.replicas().count());
+        let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(&cx.state.view).len();
+        let soon = cx.now.instant + FALLBACK_AFTER;
+        if may_fall_back || self.resend.has_withheld() { soon.min(self.plan.deadline) } else { self.plan.deadline }
+    }
+
+    pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        if let Some(me) = self.plan.me {
+            self.plan.quorum.record_answer(usize::from(me));
+        }
+        if let PutStage::Storing { own_at, .. } = &mut self.stage {
+            *own_at = Some(cx.now.instant);
+        }
+        self.conclude(ticket, cx)
+    }
+
+    /// Handles a replica's answer. An answer from another epoch counts as a failure, but the replica may be asked
+    /// again.
+    pub(crate) fn replicated(
+        &mut self,
+        ticket: Ticket,
+        (from, epoch): (NodeId, u64),
+        outcome: Result<(), Refusal>,
+        cx: &mut Context<'_>,
+    ) -> Progress {
+        let Some(place) = self.plan.place_asked(from, cx) else { return Progress::Waits };
+        if outcome.is_ok() && epoch == self.plan.epoch {
+            self.plan.quorum.record_answer(place);
+        } else {
+            self.plan.quorum.record_failure(place);
+            if epoch != self.plan.epoch {
+                self.resend.note_other_epoch(place);
+            }
+        }
+        self.conclude(ticket, cx)
+    }
+
+    /// Counts a node as failed because its link went down: it may never answer.
+    pub(crate) fn link_down(&mut self, ticket: Ticket, node: NodeId, cx: &mut Context<'_>) -> Progress {
+        let Some(place) = self.plan.place_asked(node, cx) else { return Progress::Waits };
+        self.plan.quorum.record_failure(place);
+        self.conclude(ticket, cx)
+    }
+
+    /// Handles the write's timer: sends the write to fallback nodes in place of slow replicas, or ends it at its
+    /// deadline. Also returns the next wake-up time.
+    pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> (Progress, Instant) {
+        if cx.now.instant < self.plan.deadline {
+            if self.resend_in_epoch(ticket, cx) {
+                return (self.conclude(ticket, cx), self.next_wake(cx));
+            }
+            let is_storing = matches!(self.stage, PutStage::Storing { .. });
+            if is_storing {
+                self.send_withheld(ticket, cx);
+                self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
+            }
+            return (Progress::Waits, if self.is_waiting() { self.next_wake(cx) } else { self.plan.deadline });
+        }
+        let progress = match self.stage {
+            PutStage::Waiting { .. } => self.refuse(Refusal::DeadlinePassed, cx),
+            PutStage::Storing { .. } | PutStage::Replied => self.give_up(cx),
+        };
+        (progress, self.plan.deadline)
+    }
+
+    /// Stops waiting for replicas to acknowledge a write that is already in the log. If the requester has no reply yet,
+    /// it gets the outcome "unknown".
+    pub(crate) fn give_up(&mut self, cx: &mut Context<'_>) -> Progress {
+        if let PutStage::Storing { begun, own_at, .. } = self.stage {
+            cx.answer_after(begun, own_at, self.requester, DataReply::Unknown { receipt: self.plan.receipt() });
+        }
+        self.notify_missed(cx);
+        Progress::Settled
+    }
+
+    /// Refuses a write that has had no effect, and ends it.
+    pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
+        cx.refuse(self.requester, refusal);
+        Progress::Settled
+    }
+
+    /// Replies as soon as the outcome is certain, and ends when every replica has answered or failed.
+    fn conclude(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+        if !self.plan.quorum.can_still_be_reached() {
+            self.send_withheld(ticket, cx);
+        }
+        if !self.plan.quorum.can_still_be_reached() {
+            if let Some(at) = self.await_epoch(cx) {
+                return Progress::WaitsUntil(at);
+            }
+            self.ask_fallbacks(ticket, 0, cx);
+        }
+        let quorum = &self.plan.quorum;
+        let mut progress = Progress::Waits;
+        if !matches!(self.stage, PutStage::Replied) {
+            let is_reached = quorum.is_reached();
+            if self.is_waiting() || !is_reached && quorum.can_still_be_reached() {
+                return Progress::Waits;
+            }
+            let (receipt, token_low) = (self.plan.receipt(), self.key.token().low32());
+            if let PutStage::Storing { object, begun, own_at, .. } =
+                core::mem::replace(&mut self.stage, PutStage::Replied)
+            {
+                // Prefetch the object into the CPU cache, because the reply's causal context is read from it.
+                rondo_prefetch::head_for_read(object.bytes());
+                let stored = DataReply::Stored { receipt, token_low, object };
+                let reply = if is_reached { stored } else { DataReply::Unknown { receipt } };
+                cx.answer_after(begun, own_at, self.requester, reply);
+            }
+            progress = Progress::Replied;
+        }
+        if quorum.is_complete() {
+            self.notify_missed(cx);
+            progress = Progress::Settled;
+        }
+        progress
+    }
+
+    /// Asks the replicas that lack the write to fetch it.
+    fn notify_missed(&self, cx: &mut Context<'_>) {
+        cx.state.stats.copies_withheld += u64::from(self.resend.withheld_count());
+        missed::notify(&self.plan, &self.key, cx);
+    }
+
+    /// If the write has already replied to its requester, ends the write and starts repair of the replicas that have
+    /// not acknowledged it.
+    pub(crate) fn end_if_replied(&self, cx: &mut Context<'_>) -> Progress {
+        if !matches!(self.stage, PutStage::Replied) {
+            return Progress::Waits;
+        }
+        self.notify_missed(cx);
+        Progress::Settled
+    }
+}
+
+/// Sends the write to the node at index `place` of the preference list. Returns false if that node is unreachable.
+pub(super) fn push(
+    plan: &Plan,
+    place: usize,
+    (ticket, key, object): (Ticket, &ObjectKey, &EncodedObject),
+    cx: &mut Context<'_>,
+) -> bool {
+    cx.send(plan, place, PeerMessage::Replicate { ticket, key: key.clone(), object: object.clone() })
+}

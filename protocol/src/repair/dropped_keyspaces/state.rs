@@ -1,0 +1,49 @@
+//! The queue of dropped keyspaces whose keys a shard must still remove.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::view::ClusterView;
+
+/// The progress of removing the keys of dropped keyspaces.
+#[derive(Debug, Default)]
+pub(crate) struct DroppedKeyspaces {
+    pub(super) owed: BTreeSet<Bytes>,
+    /// The dropped keyspace whose keys are being removed.
+    pub(super) begun: Option<Bytes>,
+    /// The number of keyspaces whose removal has ended since the start.
+    pub(crate) removed: u64,
+}
+
+fn name_of(name: &str) -> Bytes {
+    Bytes::copy_from_slice(name.as_bytes())
+}
+
+impl DroppedKeyspaces {
+    /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart.
+    pub(crate) fn new(view: &ClusterView) -> DroppedKeyspaces {
+        DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None, removed: 0 }
+    }
+
+    /// Queues the data of newly dropped keyspaces for removal, by comparing the cluster views `before` and `view`. A
+    /// keyspace that is simply missing from `view` counts as dropped: a node that skips topology versions may never see
+    /// it marked as dropped.
+    pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView) {
+        let dropped = view.dropped.iter().filter(|name| !before.dropped.contains(name));
+        let vanished = before.keyspaces.iter().map(|keyspace| &keyspace.name);
+        let vanished = vanished.filter(|name| view.keyspace(name.as_bytes()).is_none());
+        self.owed.extend(dropped.chain(vanished).map(|name| name_of(name)));
+    }
+
+    /// True if the keys of all dropped keyspaces have been removed from this shard.
+    pub(crate) fn are_gone(&self) -> bool {
+        self.owed.is_empty() && self.begun.is_none()
+    }
+
+    /// Marks the dropped keyspace that is being removed as done: all its keys were scanned, and their removals are
+    /// durable.
+    pub(crate) fn surveyed(&mut self) {
+        self.removed += u64::from(self.begun.take().is_some());
+    }
+}

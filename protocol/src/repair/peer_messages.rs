@@ -1,0 +1,66 @@
+//! Dispatches the peers' messages about repair and hinted handoff.
+
+use super::store_scan::PeerAsk;
+use super::{hints, pull, store_scan};
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::InFlight;
+use crate::node::PeerShard;
+use crate::replica::peer_request::PeerRequest;
+use crate::wire::peer::PeerMessage;
+
+pub(crate) fn deliver(
+    peer: PeerShard,
+    epoch: u64,
+    message: PeerMessage,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let question = |ticket| PeerRequest { peer, ticket, epoch };
+    let from = (peer, epoch);
+    match message {
+        PeerMessage::Compare { ticket, group, parts } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Compare(parts), operations, cx);
+        }
+        PeerMessage::Want { ticket, group, wanted, objects_max } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Want(wanted, objects_max), operations, cx);
+        }
+        PeerMessage::Compared { ticket, source_state, summaries } => {
+            pull::compared(ticket, from, source_state, summaries, operations, cx);
+        }
+        PeerMessage::Objects { ticket, source_state, left, objects, unknown, lsns } => {
+            pull::on_objects(ticket, from, (*source_state, left), (objects, lsns, unknown), operations, cx);
+        }
+        PeerMessage::WantChanges { ticket, group, ask } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Changes(*ask), operations, cx);
+        }
+        PeerMessage::Changes { ticket, source_state, answer } => {
+            pull::on_changes(ticket, from, source_state, *answer, operations, cx);
+        }
+        PeerMessage::WantRecords { ticket, group, tokens } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Records(tokens), operations, cx);
+        }
+        PeerMessage::Records { ticket, source_state, page } => {
+            pull::on_records(ticket, from, source_state, *page, operations, cx);
+        }
+        PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
+        PeerMessage::HintsHeld { group, .. } => {
+            let view = &cx.state.view;
+            // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
+            let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
+            if view.has(group) && view.is_replica(group) && is_hint {
+                cx.state.repair.rounds.offered(group, peer.node);
+            }
+        }
+        PeerMessage::Missed => {
+            let shards = cx.state.reach.shards(peer.node);
+            shards.into_iter().for_each(|shards| cx.state.repair.rounds.missed_from(peer, shards, cx.now.instant));
+        }
+        // Accept a replica's acknowledgement of hints only from the current topology epoch. In another epoch, the group
+        // may have different replicas.
+        PeerMessage::HintsTaken { group, mark } if epoch == cx.state.view.epoch => {
+            hints::handed_over(peer.node, group, mark, operations, cx);
+        }
+        _ => {}
+    }
+    super::proceed(operations, cx);
+}

@@ -1,0 +1,53 @@
+//! The fetch of one stale key, and the fallback to a pull of its replica group.
+
+use super::state::Finding;
+use crate::coordinator::context::Context;
+use crate::coordinator::progress::Progress;
+use crate::node::NodeId;
+use crate::ring::ObjectKey;
+
+/// A read repair in progress: the fetch of `key` from `holder`, a replica with a newer version.
+#[derive(Debug)]
+pub(crate) struct ReadRepair {
+    pub(super) key: ObjectKey,
+    pub(super) holder: NodeId,
+}
+
+/// The fallback when read repair cannot fetch `key`: schedules anti-entropy repair of the key's whole replica group
+/// from `holder`.
+pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
+    cx.state.stats.read_repairs_dropped += 1;
+    if let Some(group) = cx.state.group(key) {
+        cx.state.repair.rounds.missed(group, holder, cx.now.instant);
+    }
+}
+
+/// Schedules pulls of the key's whole replica group from all other replicas, because it is unknown which of them has
+/// the missing version.
+pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
+    cx.state.stats.read_repairs_dropped += 1;
+    if let Some(group) = cx.state.group(key) {
+        cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
+    }
+}
+
+impl ReadRepair {
+    pub(crate) fn link_down(&mut self, node: NodeId, cx: &mut Context<'_>) -> Progress {
+        if node == self.holder { self.woken(cx) } else { Progress::Waits }
+    }
+
+    pub(crate) fn woken(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.end(cx);
+        compare_with_all(&self.key, cx);
+        Progress::Settled
+    }
+
+    /// Ends this read repair fetch. If the key was reported as stale again meanwhile, queues a new fetch from the
+    /// replica named in that report.
+    pub(super) fn end(&self, cx: &mut Context<'_>) {
+        if let Some(Some(holder)) = cx.state.repair.repairs.under_way.remove(&self.key.token()) {
+            let (key, behind) = (self.key.clone(), cx.state.view.me);
+            cx.state.repair.findings.push(Finding::There { key, behind, holder });
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! A shard's state for repair.
+
+use super::complete::Incomplete;
+use super::dropped_keyspaces::state::DroppedKeyspaces;
+use super::fingerprints::Fingerprints;
+use super::hints::state::Hints;
+use super::history::History;
+use super::ingest::state::Ingest;
+use super::messages::RepairCursor;
+use super::rate_limiter::RepairRateLimiter;
+use super::read_repair::state::{Finding, Repairs};
+use super::scheduler::RepairScheduler;
+use super::store_scan::peer_scan::PeerSurvey;
+use super::wounds::state::{Wounded, Wounds};
+use crate::boot::Boot;
+use crate::limits::{PULLS_MAX, REGISTER_TRY_MAX};
+use crate::node::NodeId;
+use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
+use crate::ring::{ReplicaGroup, Token, TokenRange, VNode};
+use crate::ticket::{Lsn, Ticket};
+use crate::view::{ClusterView, ConflictPolicy};
+use crate::wire::reply::Refusal;
+
+/// The repair state of a shard: the data that it knows to be missing, here and on other replicas.
+#[derive(Debug)]
+pub(crate) struct RepairState {
+    pub(crate) fingerprints: Fingerprints,
+    pub(crate) history: History,
+    pub(crate) rounds: RepairScheduler,
+    pub(crate) wounds: Wounds,
+    pub(crate) hints: Hints,
+    pub(crate) repairs: Repairs,
+    pub(crate) ingest: Ingest,
+    pub(crate) incomplete: Incomplete,
+    pub(crate) dropped_keyspaces: DroppedKeyspaces,
+    /// The results of merging objects fetched by repair, each with the ID of its repair session. They are delivered
+    /// once the current event has been handled.
+    pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
+    /// The IDs of the operations that were in progress at the last topology change. They may carry old versions of
+    /// deleted objects, so the next tombstone garbage collection waits for them.
+    pub(crate) begun_before: Vec<Ticket>,
+    /// The stale replicas that reads and writes have detected during the current event.
+    pub(crate) findings: Vec<Finding>,
+    /// The number of repair pulls (fetches of missing objects from another replica) in progress.
+    pub(crate) pulls: usize,
+    /// The store scans that this shard is running for its peers' repair requests.
+    pub(crate) surveys: Vec<PeerSurvey>,
+    pub(crate) rate_limiter: RepairRateLimiter,
+}
+
+impl RepairState {
+    /// Creates the repair state when a shard starts.
+    pub(crate) fn new(boot: &Boot) -> RepairState {
+        let Boot { shard, shards, salt, repair: limits, view, wounded, non_voting, .. } = boot;
+        let mut repair = RepairState {
+            fingerprints: Fingerprints::new(view.ring.bits(), *shard, *shards),
+            history: History::new(boot),
+            rounds: RepairScheduler::default(),
+            wounds: Wounds::default(),
+            hints: Hints::new(*salt, limits.hint_bytes_max),
+            repairs: Repairs::default(),
+            ingest: Ingest::default(),
+            incomplete: Incomplete::default(),
+            dropped_keyspaces: DroppedKeyspaces::new(view),
+            merged: Vec::new(),
+            begun_before: Vec::new(),
+            findings: Vec::new(),
+            pulls: 0,
+            surveys: Vec::new(),
+            rate_limiter: RepairRateLimiter::new(limits),
+        };
+        repair.rounds.adopt(view, *shard, *shards, Instant(0));
+        repair.resume(boot);
+        repair.wound(view, wounded, Instant(0));
+        for range in non_voting {
+            let bits = view.ring.bits();
+            (bits.vnode(range.first).0..=bits.vnode(range.last).0)
+                .for_each(|vnode| repair.mute(VNode(vnode), Instant(0)));
+        }
+        repair.begin_to_complete(view);
+        repair
+    }
+
+    /// True if other replicas may rely on cursors for `group`: this replica is intact, and no fill is in progress.
+    pub(super) fn has_valid_history(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
+        self.is_intact_source(view, group) && view.is_present(group) && !self.ingest.has(group.vnode)
+    }
+
+    /// Validates another replica's cursor, and returns the local record up to which that replica has all of `group`.
+    pub(crate) fn merged_upto(&self, view: &ClusterView, group: ReplicaGroup, cursor: RepairCursor) -> Option<Lsn> {
+        self.history.since(group.vnode, cursor).filter(|_| self.has_valid_history(view, group))
+    }
+
+    /// Suspends this replica's Paxos voting for `vnode` after a data loss, because it may have forgotten its promises.
+    ///
+    /// Voting resumes after a repair that starts at least [`REGISTER_TRY_MAX`] from now. No proposer relies on a
+    /// promise for longer than that. The repair therefore sees every value that was agreed using a forgotten promise.
+    fn mute(&mut self, vnode: VNode, now: Instant) {
+        self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
+    }
+
+    /// Marks `ranges` as wounded, meaning that this replica may have lost data in them. It does not serve these ranges
+    /// until it has repaired them from every other replica.
+    pub(crate) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], now: Instant) {
+        let bits = view.ring.bits();
+        let has_registers = view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
+        for range in ranges {
+            for vnode in (bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode) {
+                let whole = bits.tokens(vnode);
+                let part = TokenRange { first: whole.first.max(range.first), last: whole.last.min(range.last) };
+                self.fingerprints.forget(vnode, part);
+                if self.rounds.owe(vnode, now) {
+                    self.history.draw_lineage(vnode);
+                    self.wounds.add(vnode, part);
+                    self.look_whether_complete(view, vnode);
+                    if has_registers {
+                        self.mute(vnode, now);
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl RepairState {
+    /// After a topology change, invalidates other replicas' repair cursors for each vnode that may gain objects outside
+    /// the log. A cursor is a position in this shard's log, so incremental repair would miss those objects. They come
+    /// from bulk imports, and from changes of a keyspace's replication factor.
+    pub(super) fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
+        let regrouped = view.regrouped(before);
+        let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);
+        let is_new = |group| !view.is_present(group) || !before.is_present(group);
+        for group in self.rounds.groups().filter(|group| is_joined(*group) || is_new(*group)) {
+            self.history.draw_lineage(group.vnode);
+        }
+    }
+
+    pub(super) fn may_pull(&self) -> bool {
+        self.pulls < PULLS_MAX && !self.ingest.delays_pulls()
+    }
+}
+
+impl RepairState {
+    /// Returns the wounded vnodes (those with lost data), each with the replicas from which it must still be pulled.
+    pub(crate) fn wounded(&self) -> impl Iterator<Item = Wounded> {
+        self.wounds.vnodes().map(|vnode| {
+            let mut waits_for: Vec<NodeId> = self.rounds.owing(vnode).collect();
+            // Remove duplicates, because a source replica is listed once for each replica group of the vnode.
+            waits_for.sort_unstable();
+            waits_for.dedup();
+            Wounded { vnode, waits_for }
+        })
+    }
+
+    /// True if this replica has no wounds (ranges with lost data) and votes on all its registers.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.wounds.is_whole() && !self.rounds.is_mute()
+    }
+
+    /// True if other replicas may conclude from a pull of `group` that they have all that this replica ever stored.
+    ///
+    /// That is false while a loss of an only copy is not accepted. The group then does not move to other nodes, which
+    /// would report the lost keys as absent.
+    pub(super) fn is_intact_source(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
+        let tokens = view.ring.bits().tokens(group.vnode);
+        let is_only_copy = group.copies.ring.min(view.ring.copies_max()) == 1 && view.is_present(group);
+        let has_loss =
+            || self.wounds.recorded.iter().any(|lost| lost.first <= tokens.last && tokens.first <= lost.last);
+        let lacks_only_copy = is_only_copy && has_loss() && !is_planted(Planted::SoleLossMoves);
+        !self.wounds.touch(group.vnode) && !lacks_only_copy
+    }
+
+    /// True if this replica has suspended voting on some of its registers until they are repaired.
+    pub(crate) fn is_non_voting(&self) -> bool {
+        self.rounds.is_mute()
+    }
+
+    /// True if this replica may vote in Paxos rounds for the key at `token`.
+    pub(crate) fn votes(&self, group: ReplicaGroup, token: Token) -> bool {
+        !self.is_recovering(group, token) && self.rounds.votes(group.vnode)
+    }
+
+    /// True if this replica must not serve some keys of the group, because it has lost data there that repair has not
+    /// restored yet.
+    pub(crate) fn is_recovering_in(&self, group: ReplicaGroup) -> bool {
+        1 < group.copies.most() && self.wounds.touch(group.vnode) && !is_planted(Planted::WoundedAnswers)
+    }
+
+    /// True if this replica must not serve the key at `token`, because it may have lost data in that range and other
+    /// nodes have copies.
+    #[inline]
+    pub(crate) fn is_recovering(&self, group: ReplicaGroup, token: Token) -> bool {
+        1 < group.copies.most() && self.wounds.covers(group.vnode, token) && !is_planted(Planted::WoundedAnswers)
+    }
+}

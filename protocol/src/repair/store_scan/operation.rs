@@ -1,0 +1,126 @@
+//! The state of one scan of the local store: its requester, its purpose and its results so far.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use crate::causality::Hlc;
+use crate::limits::OBJECTS_ANSWER_MAX;
+use crate::object::KeyedObject;
+use crate::probe;
+use crate::repair::change_scan::ChangeScan;
+use crate::repair::digest_sums::DigestSums;
+use crate::repair::messages::{RecordPage, SourceState, Wanted};
+use crate::repair::tree_node::TreeNode;
+use crate::replica::peer_request::PeerRequest;
+use crate::ring::{ReplicaGroup, TokenRange};
+use crate::ticket::{Lsn, Ticket};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ScanRequester {
+    /// The scan was requested by one of this shard's own repair pulls, identified by its operation ID.
+    Pull(Ticket),
+    Peer(PeerRequest),
+    /// The scan serves this shard's own housekeeping: counting or removing hints, or removing dropped keyspaces.
+    Own,
+}
+
+/// The purpose of a store scan. Where a variant lists Merkle tree nodes (`parts`), these belong to one replica group,
+/// and are sorted and disjoint.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// Computes the digests of Merkle tree nodes.
+    Compare(DigestSums),
+    /// Finds recently written objects, for incremental repair.
+    Changes(ChangeScan),
+    /// Lists the hashes of all objects under the Merkle tree nodes `parts`.
+    List { parts: Vec<TreeNode>, marks: Vec<Vec<u64>> },
+    /// Collects objects that the requester lacks.
+    Give {
+        wanted: Vec<(TreeNode, BTreeSet<u64>)>,
+        objects_max: usize,
+        objects: Vec<KeyedObject>,
+        lsns: Vec<Lsn>,
+        bytes: usize,
+        left: u16,
+    },
+    /// Deletes objects that a data loss has resurrected. The scan covers the Merkle tree nodes `parts`. It deletes each
+    /// object whose hash is in `marks`, unless the object has changed since `until`.
+    Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
+    /// Reads raw stored records for a peer that is filling an empty range in bulk.
+    Export(RecordExport),
+    /// Reads nothing. Tells the replica that requested an incremental repair that its cursor (a position in this
+    /// shard's log) is invalid.
+    RefuseCursor,
+    /// Removes the stored hints that all replicas have already received.
+    Forget,
+    /// Counts the stored hints at startup.
+    Count,
+    /// Removes the keys of a dropped keyspace.
+    RemoveDropped,
+}
+
+/// A scan of the local store that is in progress.
+#[derive(Debug)]
+pub(crate) struct StoreScan {
+    pub(super) requester: ScanRequester,
+    pub(super) group: ReplicaGroup,
+    pub(super) task: Task,
+    /// The state of this shard when the scan began.
+    pub(super) source_state: SourceState,
+    /// The epoch in which the scan began.
+    pub(super) epoch: u64,
+    /// The token ranges still to be read, in ascending order.
+    pub(super) rest: VecDeque<TokenRange>,
+}
+
+impl Task {
+    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>) -> Task {
+        Task::Compare(DigestSums::new(group, parts))
+    }
+
+    pub(crate) fn list(parts: Vec<TreeNode>) -> Task {
+        Task::List { marks: vec![Vec::new(); parts.len()], parts }
+    }
+
+    /// True if the scan's next page needs full objects rather than digests.
+    pub(super) fn reads_objects(&self) -> bool {
+        match self {
+            Task::Changes(scan) => scan.reads_objects(),
+            Task::Give { .. } | Task::Doubt { .. } | Task::Count => true,
+            Task::Compare(_)
+            | Task::List { .. }
+            | Task::Export(_)
+            | Task::RefuseCursor
+            | Task::Forget
+            | Task::RemoveDropped => false,
+        }
+    }
+
+    pub(super) fn give(wanted: Vec<Wanted>, objects_max: u16) -> Task {
+        let wanted = wanted.into_iter().map(|Wanted { part, known }| (part, known.into_iter().collect())).collect();
+        let objects_max = usize::from(objects_max).min(probe::small(OBJECTS_ANSWER_MAX));
+        Task::Give { wanted, objects_max, objects: Vec::new(), lsns: Vec::new(), bytes: 0, left: 0 }
+    }
+}
+
+/// The state of a peer's request for a page of raw stored records, which the peer will import in bulk.
+#[derive(Debug)]
+pub(crate) struct RecordExport {
+    pub(super) tokens: TokenRange,
+    /// The memory reserved for the requested page of records, in bytes.
+    pub(super) reserved: usize,
+    pub(super) page: Option<RecordPage>,
+}
+
+impl RecordExport {
+    pub(super) fn new(tokens: TokenRange) -> RecordExport {
+        RecordExport { tokens, reserved: 0, page: None }
+    }
+
+    /// Returns an empty page, which makes the peer request the same range again later. Sent when no memory is available
+    /// for the data.
+    pub(super) fn no_progress(&self) -> RecordPage {
+        RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
+    }
+}

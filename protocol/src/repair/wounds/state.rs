@@ -1,0 +1,111 @@
+//! The wounded ranges and damaged keys of a shard, and the results of the pulls that repair them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::node::NodeId;
+use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
+
+/// The token ranges in which this replica may have lost data. Covers only vnodes that have other replicas.
+#[derive(Debug, Default)]
+pub(crate) struct Wounds {
+    pub(super) ranges: BTreeMap<VNode, Vec<TokenRange>>,
+    /// For each wounded vnode (one with lost data), the results of the repair pulls since the loss.
+    pub(super) heard: BTreeMap<VNode, Heard>,
+    /// The ranges that were repaired from a replica that had lost data too. They may still lack writes: a write that
+    /// was stored on only these two replicas may have been lost on both.
+    pub(super) uncertain: BTreeMap<VNode, Vec<TokenRange>>,
+    /// The keys of damaged objects in the store. If repair brings no replacement for such an object, it is removed.
+    pub(super) damaged: BTreeSet<ObjectKey>,
+    /// The losses that the store has on record. Those of keys without another replica stay there until an operator
+    /// accepts them.
+    pub(crate) recorded: Vec<TokenRange>,
+}
+
+/// The combined results of the repair sessions that restore a vnode after a data loss.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Heard {
+    /// True if one of the replicas that the vnode was pulled from had lost data too.
+    pub(super) is_doubtful: bool,
+    /// True if some replica has objects in the vnode. If none has, as in a new cluster, then nothing was lost.
+    pub(super) has_objects: bool,
+}
+
+/// A virtual node with a wounded range: a token range in which this replica may have lost data.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Wounded {
+    pub vnode: VNode,
+    /// The replicas that the vnode must still be pulled from before this replica serves the wounded range again.
+    pub waits_for: Vec<NodeId>,
+}
+
+impl Wounds {
+    /// True if the token is in a wounded range (one with lost data). The check is fast when there are no such ranges.
+    #[inline]
+    pub(crate) fn covers(&self, vnode: VNode, token: Token) -> bool {
+        !self.ranges.is_empty()
+            && self.ranges.get(&vnode).is_some_and(|ranges| ranges.iter().any(|range| range.contains(token)))
+    }
+
+    /// True if the vnode has a wounded range (one in which data may be lost).
+    pub(crate) fn touch(&self, vnode: VNode) -> bool {
+        self.ranges.contains_key(&vnode)
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        self.ranges.is_empty()
+    }
+
+    /// Returns the vnodes that have wounded ranges (ranges in which data may be lost).
+    pub(crate) fn vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
+        self.ranges.keys().copied()
+    }
+
+    /// Returns the ranges that may still lack writes after repair, because the source replica had lost data too. Covers
+    /// the repairs since startup.
+    pub(crate) fn uncertain(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
+        &self.uncertain
+    }
+
+    /// Records the result of a repair session for `vnode`. Does nothing unless the vnode has lost data.
+    pub(crate) fn on_pulled(&mut self, vnode: VNode, is_whole: bool, has_objects: bool) {
+        if self.touch(vnode) {
+            let heard = self.heard.entry(vnode).or_default();
+            heard.is_doubtful |= !is_whole;
+            heard.has_objects |= has_objects;
+        }
+    }
+
+    /// Marks the range `part` of `vnode` as wounded (data may be lost). The vnode must have other replicas.
+    pub(crate) fn add(&mut self, vnode: VNode, part: TokenRange) {
+        self.ranges.entry(vnode).or_default().push(part);
+        // Discard the results of earlier pulls, because the new data loss requires a new pull from every replica.
+        self.heard.remove(&vnode);
+    }
+
+    /// True if all of `range` is already marked as having lost data. The range must lie within one vnode.
+    pub(crate) fn cover(&self, bits: VNodeBits, range: &TokenRange) -> bool {
+        let known = self.ranges.get(&bits.vnode(range.first)).into_iter().flatten();
+        known.into_iter().any(|known| known.first <= range.first && range.last <= known.last)
+    }
+
+    /// Returns the tokens of the corrupt objects in `vnode`. Each corrupt object is tracked as a lost range of a single
+    /// token.
+    pub(crate) fn single_tokens(&self, vnode: VNode) -> impl Iterator<Item = Token> {
+        let ranges = self.ranges.get(&vnode).into_iter().flatten();
+        ranges.filter(|range| range.first == range.last).map(|range| range.first)
+    }
+
+    /// Removes `key` from the damaged keys, because a write has replaced its object.
+    #[inline]
+    pub(crate) fn replace(&mut self, key: &ObjectKey) {
+        if !self.damaged.is_empty() {
+            self.damaged.remove(key);
+        }
+    }
+
+    /// Keeps a vnode's lost ranges only if `owe` returns true for it. `owe` must tell whether the vnode has other
+    /// replicas; without them, the loss cannot be repaired.
+    pub(crate) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
+        self.ranges.retain(|vnode, _| owe(*vnode));
+    }
+}

@@ -1,0 +1,194 @@
+//! The state machine of one merge at a replica: joins a received object with the stored one, and reports the outcome
+//! once the result is durable.
+
+use super::peer_request::PeerRequest;
+use crate::coordinator::context::Context;
+use crate::coordinator::progress::Progress;
+use crate::coordinator::write_back::operation::WriteBackStep;
+use crate::event::LoadResult;
+use crate::limits::SIBLINGS_WARN;
+use crate::object::EncodedObject;
+use crate::planted::{Planted, is_planted};
+use crate::register::RegisterRecord;
+use crate::ring::{ObjectKey, ReplicaGroup};
+use crate::ticket::{Lsn, Ticket};
+use crate::view::ConflictPolicy;
+use crate::wire::reply::Refusal;
+
+/// Where an object to be merged comes from.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum MergeSource {
+    /// The coordinator of a write, which waits for an acknowledgement.
+    Peer(PeerRequest),
+    /// The object was fetched by an anti-entropy repair session of this shard.
+    Pull(PulledBy),
+    /// The object comes from a read repair. If the merge fails, anti-entropy repair runs for the whole replica group.
+    ReadRepair(Option<ReplicaGroup>),
+    /// This shard has read the object on behalf of a watch, and is writing it back to the replicas.
+    WriteBack(Ticket),
+}
+
+/// Identifies the anti-entropy repair session that fetched an object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PulledBy {
+    pub(crate) ticket: Ticket,
+    /// True if incremental repair should already have delivered this object. If the merge still changes the store, the
+    /// `cursor_misses` counter is incremented.
+    pub(crate) is_covered: bool,
+}
+
+/// An object of another replica that is being merged into the store.
+#[derive(Debug)]
+pub(crate) struct Merge {
+    pub(super) merge_source: MergeSource,
+    pub(super) key: ObjectKey,
+    pub(super) object: EncodedObject,
+    pub(super) policy: ConflictPolicy,
+    pub(super) group: ReplicaGroup,
+}
+
+impl MergeSource {
+    /// Tells the requester of the merge whether the object is durable or was refused.
+    pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
+        match self {
+            MergeSource::Peer(question) => question.reply(outcome, cx),
+            MergeSource::Pull(PulledBy { ticket, .. }) => cx.state.repair.merged.push((ticket, outcome)),
+            MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
+                cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
+            }
+            MergeSource::ReadRepair(_) => {}
+            MergeSource::WriteBack(ticket) => cx.state.write_backs.push(WriteBackStep::Merged(ticket, outcome)),
+        }
+    }
+}
+
+impl Merge {
+    /// The bytes of the received object that this merge holds in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        self.object.bytes().len()
+    }
+
+    pub(crate) fn key(&self) -> &ObjectKey {
+        &self.key
+    }
+
+    pub(crate) fn is_pulled(&self) -> bool {
+        matches!(self.merge_source, MergeSource::Pull(_))
+    }
+
+    /// Merges the received object with the stored one (`current`). Appends the result to the log if it differs from the
+    /// stored object.
+    pub(crate) fn apply(
+        &mut self,
+        ticket: Ticket,
+        mut current: Option<&mut LoadResult>,
+        cx: &mut Context<'_>,
+    ) -> Progress {
+        // While the key was being loaded, its keyspace may have been dropped or given another replication factor.
+        let Some(group) = cx.state.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
+        self.group = group;
+        if let MergeSource::Peer(question) = self.merge_source
+            && question.epoch < cx.state.view.epoch
+        {
+            return self.refuse(Refusal::EpochTooOld, cx);
+        }
+        if let Err(refusal) = cx.state.durability.check_append(self.object.is_deleted()) {
+            return self.refuse(refusal, cx);
+        }
+        let (merged, lsn_known) = match current.as_deref() {
+            Some(LoadResult::Unreadable) => return self.refuse(Refusal::Unreadable, cx),
+            // Refuse the write, because the local copy is lost. An acknowledgement would imply that this replica also
+            // has the key's earlier versions.
+            Some(LoadResult::Lost) if matches!(self.merge_source, MergeSource::Peer(_) | MergeSource::WriteBack(_)) => {
+                return self.refuse(Refusal::Unreadable, cx);
+            }
+            Some(LoadResult::Nothing | LoadResult::Lost) | None => (self.object.clone(), None),
+            Some(LoadResult::Object { object, lsn }) => {
+                let overwrites =
+                    matches!(self.merge_source, MergeSource::Pull(_)) && is_planted(Planted::PullOverwrites);
+                let merged = match overwrites {
+                    true => self.object.clone(),
+                    false if self.policy == ConflictPolicy::Register => match self.meet(object, cx) {
+                        Some(merged) => merged,
+                        None => return self.leave_unsettled(cx),
+                    },
+                    false => object.merge(&self.object, self.policy, &mut cx.state.arena),
+                };
+                if merged.check_limits().is_err() {
+                    return self.refuse(Refusal::TooManySiblings, cx);
+                }
+                let lsn_known = (merged == *object).then_some(*lsn);
+                (merged, lsn_known)
+            }
+        };
+        cx.state.stats.replicated_in += 1;
+        let lsn = lsn_known.unwrap_or_else(|| self.append(merged, current.take(), cx));
+        let is_early = matches!(self.merge_source, MergeSource::Pull(_)) && is_planted(Planted::PulledBeforeSync);
+        if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
+    }
+
+    /// Merges the received register record with the stored record `held`. Returns `None` if the merge would break this
+    /// replica's Paxos promise.
+    fn meet(&self, held: &EncodedObject, cx: &Context<'_>) -> Option<EncodedObject> {
+        let (Some(own), Some(offered)) = (RegisterRecord::of(held), RegisterRecord::of(&self.object)) else {
+            return Some(self.object.clone());
+        };
+        let votes = cx.state.repair.votes(self.group, self.key.token());
+        own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
+    }
+
+    /// Queues a new Paxos round for a register, because another replica's copy could not be merged. If a repair session
+    /// fetched that copy, it is notified after the round.
+    fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
+        let pull = match self.merge_source {
+            MergeSource::Pull(pull) => Some(pull.ticket),
+            MergeSource::Peer(_) | MergeSource::ReadRepair(_) | MergeSource::WriteBack(_) => None,
+        };
+        if is_planted(Planted::RefusedCopyCounts) {
+            self.merge_source.reply(Ok(()), cx);
+            return Progress::Settled;
+        }
+        cx.state.registers.unsettled.push((pull, self.key.clone()));
+        Progress::Settled
+    }
+
+    fn append(&self, merged: EncodedObject, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Lsn {
+        if self.policy == ConflictPolicy::Siblings {
+            let is_crowded = SIBLINGS_WARN < merged.siblings().count();
+            cx.state.stats.siblings_warned += u64::from(is_crowded);
+        }
+        if let MergeSource::Pull(PulledBy { is_covered: true, .. }) = self.merge_source {
+            cx.state.stats.cursor_misses += 1;
+        }
+        let lsn = cx.append(self.group, &self.key, &merged);
+        note_hint(self.group, current.as_deref(), &merged, cx);
+        if let Some(current) = current {
+            *current = LoadResult::Object { object: merged, lsn };
+        }
+        lsn
+    }
+
+    /// Acknowledges the merge, once its result is durable.
+    pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.merge_source.reply(Ok(()), cx);
+        Progress::Settled
+    }
+
+    pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
+        self.merge_source.reply(Err(refusal), cx);
+        Progress::Settled
+    }
+}
+
+/// Counts a newly stored object as a hint, unless this node is a replica of `group`.
+pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &EncodedObject, cx: &mut Context<'_>) {
+    if cx.state.view.is_replica(group) {
+        return;
+    }
+    let before = match before {
+        Some(LoadResult::Object { object, .. }) => object.bytes().len(),
+        Some(LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable) | None => 0,
+    };
+    cx.state.repair.hints.take(group, now.bytes().len().saturating_sub(before) as u64);
+    cx.state.stats.hints_taken += 1;
+}

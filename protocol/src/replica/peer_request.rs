@@ -1,0 +1,33 @@
+//! The identity of a peer's request, which its answer repeats.
+
+use crate::coordinator::context::Context;
+use crate::node::PeerShard;
+use crate::ticket::Ticket;
+use crate::wire::peer::PeerMessage;
+use crate::wire::reply::Refusal;
+
+/// Identifies a peer's request by its sender, its topology epoch and its `ticket`, the ID of the operation on the
+/// sender.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PeerRequest {
+    pub(crate) peer: PeerShard,
+    pub(crate) ticket: Ticket,
+    pub(crate) epoch: u64,
+}
+
+impl PeerRequest {
+    /// True if the request was sent in an older topology epoch than the current one. Such a request must be refused,
+    /// and is counted in the statistics.
+    pub(crate) fn is_outdated(self, cx: &mut Context<'_>) -> bool {
+        let is_outdated = self.epoch < cx.state.view.epoch;
+        cx.state.stats.epoch_refused += u64::from(is_outdated);
+        is_outdated
+    }
+
+    /// Acknowledges or refuses a replicated object.
+    pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
+        let outcome = if self.is_outdated(cx) { Err(Refusal::EpochTooOld) } else { outcome };
+        cx.state.stats.busy += u64::from(outcome == Err(Refusal::Busy));
+        cx.send_back(self.peer, PeerMessage::Replicated { ticket: self.ticket, outcome });
+    }
+}

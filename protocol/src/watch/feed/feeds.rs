@@ -1,0 +1,160 @@
+//! A shard's state for feeds: the waiting requests, their indexes, the tail and the timeline.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::tail::{FeedTail, TailPosition};
+use super::timeline::{SavedTimeline, Timeline};
+use super::{FeedFilter, FeedStart};
+use crate::boot::Boot;
+use crate::limits::{FEED_PREFIX_LENGTHS_MAX, FEED_WAITING_BYTES_MAX, WATCH_REQUEST_OVERHEAD_BYTES};
+use crate::now::Instant;
+use crate::object::EncodedObject;
+use crate::ring::ObjectKey;
+use crate::slab::Slab;
+use crate::ticket::Ticket;
+use crate::watch::watches::end_of_wait;
+use crate::watch::{ChangesRequest, state};
+
+pub(super) type FeedRequest = ChangesRequest<Box<FeedFilter>>;
+
+/// A shard's state for feeds.
+#[derive(Debug)]
+pub(crate) struct Feeds {
+    pub(crate) timeline: Timeline,
+    pub(super) tail: FeedTail,
+    /// The time until which writes are recorded for feeds. `None` means that recording is off.
+    pub(super) active_until: Option<Instant>,
+    pub(super) waiting: Slab<WaitingRequest>,
+    /// The memory used by the requests in `waiting`, in bytes.
+    bytes: usize,
+    /// An index for finding the waiting requests whose prefix matches a written key. For each prefix length, it holds
+    /// pairs of a prefix hash and the request's slot in `waiting`.
+    prefixes: BTreeMap<usize, BTreeSet<(u64, u32)>>,
+    /// The deadlines of the waiting requests, each with the request's slot in `waiting`.
+    pub(super) wait_ends: BTreeSet<(Instant, u32)>,
+    /// The waiting feed requests for which a matching key was just written. They are answered when the shard has
+    /// finished handling its current event.
+    pub(super) notified: Vec<Ticket>,
+    /// The number of scans in progress.
+    pub(super) scans: usize,
+    /// The largest recent lag of any feed in milliseconds, and the time at which this measurement expires.
+    pub(super) lag: Option<(u64, Instant)>,
+}
+
+#[derive(Debug)]
+pub(super) struct WaitingRequest {
+    request: FeedRequest,
+    until: Instant,
+    /// The position from which the reply will read the shard's buffer of recent writes. It is just before the first
+    /// write that matches the request, and `None` until there is such a write.
+    notified_at: Option<TailPosition>,
+}
+
+impl Feeds {
+    pub(crate) fn new(boot: &Boot, saved: Option<(u64, SavedTimeline)>) -> Feeds {
+        Feeds {
+            timeline: Timeline::new(boot, saved),
+            tail: FeedTail::new(boot.salt),
+            active_until: None,
+            waiting: Slab::default(),
+            bytes: 0,
+            prefixes: BTreeMap::new(),
+            wait_ends: BTreeSet::new(),
+            notified: Vec::new(),
+            scans: 0,
+            lag: None,
+        }
+    }
+
+    pub(crate) fn limit_tail(&mut self, writes: usize) {
+        self.tail.limit(writes);
+    }
+
+    /// The number of requests in progress.
+    pub(crate) fn requests(&self) -> usize {
+        self.waiting.len() + self.scans
+    }
+
+    /// Returns the largest recent lag of any change feed, in milliseconds. A feed that has received all changes up to
+    /// some time lags by the age of that time.
+    pub(crate) fn lag_millis(&self) -> u64 {
+        self.lag.map_or(0, |(millis, _)| millis)
+    }
+
+    /// True if writes are being recorded for change feeds. [`Feeds::record`] must then be called for each stored
+    /// object.
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.active_until.is_some()
+    }
+
+    /// Adds a write to the change feeds' buffer of recent writes, and marks the waiting requests that match its key.
+    /// Called only if this node is a replica of the key in the current ring.
+    #[inline(never)]
+    pub(crate) fn record(&mut self, key: &ObjectKey, object: &EncodedObject, now: Instant) {
+        if self.waiting.is_empty() && self.active_until.take_if(|until| *until <= now).is_some() {
+            return self.tail.reset();
+        }
+        let position = self.tail.end();
+        self.tail.push(key, state::digest(object));
+        for (length, slots) in self.prefixes.range(..=key.key().len()) {
+            let hash = hash_of(key.keyspace(), &key.key()[..*length]);
+            for (_, slot) in slots.range((hash, 0)..=(hash, u32::MAX)) {
+                let Some(ticket) = self.waiting.ticket_at(*slot as usize) else { continue };
+                let Some(waiting) = self.waiting.get_mut(ticket) else { continue };
+                if waiting.notified_at.is_none() && waiting.request.query.filter.selection.contains(key) {
+                    waiting.notified_at = Some(position);
+                    self.notified.push(ticket);
+                }
+            }
+        }
+    }
+
+    /// Returns the time at which [`end_waits`] must be called next. A stopping shard ends all waits immediately.
+    pub(crate) fn next_deadline(&self, is_stopping: bool) -> Option<Instant> {
+        let wait = self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until });
+        wait.into_iter().chain(self.lag.map(|(_, until)| until)).min()
+    }
+
+    /// True if the shard has capacity for another waiting feed request. The limit is lower for requests that start a
+    /// new feed. The difference is reserved for established feeds, so that their next request is not refused.
+    pub(super) fn has_capacity(&self, filter: &FeedFilter) -> bool {
+        let bytes_max =
+            if filter.start == FeedStart::Now { FEED_WAITING_BYTES_MAX / 8 * 7 } else { FEED_WAITING_BYTES_MAX };
+        let has_length = self.prefixes.contains_key(&filter.selection.prefix.len());
+        self.bytes + bytes_of(filter) <= bytes_max && (has_length || self.prefixes.len() < FEED_PREFIX_LENGTHS_MAX)
+    }
+
+    pub(super) fn insert(&mut self, request: FeedRequest, now: Instant) {
+        let (selection, until) = (&request.query.filter.selection, end_of_wait(request.query.wait, now));
+        let (length, hash) = (selection.prefix.len(), hash_of(&selection.keyspace, &selection.prefix));
+        self.bytes += bytes_of(&request.query.filter);
+        let slot = self.waiting.insert(WaitingRequest { request, until, notified_at: None }).index;
+        self.prefixes.entry(length).or_default().insert((hash, slot));
+        self.wait_ends.insert((until, slot));
+    }
+
+    /// Removes a waiting feed request and returns it. Also returns the position from which its reply must read the
+    /// buffer of recent writes.
+    pub(super) fn remove(&mut self, ticket: Ticket) -> Option<(FeedRequest, TailPosition)> {
+        let WaitingRequest { request, until, notified_at } = self.waiting.remove(ticket)?;
+        let selection = &request.query.filter.selection;
+        self.bytes -= bytes_of(&request.query.filter);
+        self.wait_ends.remove(&(until, ticket.index));
+        let slots = self.prefixes.entry(selection.prefix.len()).or_default();
+        slots.remove(&(hash_of(&selection.keyspace, &selection.prefix), ticket.index));
+        if slots.is_empty() {
+            self.prefixes.remove(&selection.prefix.len());
+        }
+        Some((request, notified_at.unwrap_or(self.tail.end())))
+    }
+}
+
+fn hash_of(keyspace: &[u8], prefix: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(prefix, xxhash_rust::xxh3::xxh3_64(keyspace))
+}
+
+/// The estimated memory of a waiting feed request, in bytes.
+fn bytes_of(filter: &FeedFilter) -> usize {
+    WATCH_REQUEST_OVERHEAD_BYTES + filter.selection.prefix.len()
+}
