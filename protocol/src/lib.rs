@@ -23,6 +23,7 @@ pub mod key_list;
 pub mod key_queue;
 pub mod lateness;
 pub mod limits;
+pub(crate) mod membership;
 pub mod node;
 pub mod now;
 pub mod object;

@@ -15,7 +15,6 @@ use crate::coordinator::durability::Durability;
 use crate::coordinator::flow::state::Flow;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::late_replicas::LateReplicas;
-use crate::coordinator::reach::Reach;
 use crate::coordinator::shard_clock::ShardClock;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::shedding::Shedding;
@@ -26,12 +25,11 @@ use crate::hot_keys::HotKeys;
 use crate::key_list::replica as held_keys;
 use crate::key_list::scan::KeyAsker;
 use crate::limits::{COMPARE_PARTS_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
+use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
-use crate::planted::{Planted, is_planted};
 use crate::register::voting::{Ask, Asker};
 use crate::register::{Registers, acceptor};
-use crate::repair::scheduler::Tally;
 use crate::repair::state::RepairState;
 use crate::repair::wounds::losses;
 use crate::repair::{Wounded, order, read_repair, store_scan};
@@ -64,10 +62,7 @@ impl ShardCore {
         let state = CoreState {
             repair: RepairState::new(&boot),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
-            index: boot.shard,
-            shards: boot.shards,
-            view: boot.view,
-            reach: Reach::default(),
+            members: Membership::new(boot.shard, boot.shards, boot.view),
             clock,
             clock_skew: ClockSkew::default(),
             durability: Durability::new(boot.recovered),
@@ -117,35 +112,34 @@ impl ShardCore {
             Event::Damaged { ranges, keys } => losses::met(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);
-                cx.state.feeds.timeline.advance(now.wall, upto);
+                cx.state.feeds.on_durable(now.wall, upto);
                 wake::release(operations, cx);
             }
             Event::DiskChanged { state } => wake::disk_changed(state, operations, cx),
             Event::OverloadChanged { is_overloaded } => cx.state.is_overloaded = is_overloaded,
             Event::LinkChanged { peer, shards, is_up } => {
-                let is_news = cx.state.reach.change(peer, shards, is_up);
+                let is_news = cx.state.members.change_link(peer, shards, is_up);
                 if is_news {
                     cx.state.flow.windows.on_link(peer, is_up);
                 }
                 if is_news && !is_up {
                     cx.state.late.on_link_down(peer);
                     wake::link_down(peer, shards, operations, cx);
-                    cx.state.repair.rounds.lost(peer, shards, now.instant);
+                    cx.state.repair.on_link_down(peer, shards, now.instant);
                 } else if is_news {
-                    cx.state.repair.rounds.returned(peer, shards, now.instant);
-                    cx.state.repair.hints.returned(peer, shards);
+                    cx.state.repair.on_link_up(peer, shards, now.instant);
                 }
                 repair::proceed(operations, cx);
             }
             Event::ViewChanged { view } => {
                 wake::epoch_ends(operations, cx);
                 cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
-                let before = core::mem::replace(&mut cx.state.view, view);
-                cx.state.clock.pass(cx.state.view.sweeps.latest.time);
+                let before = cx.state.members.adopt(view);
+                cx.state.clock.pass(cx.state.members.view().sweeps.latest.time);
                 wake::view_changed(operations, cx);
                 cx.state.flow.unpark();
                 repair::view_changed(&before, operations, cx);
-                cx.state.repair.begun_before = operations.tickets().collect();
+                cx.state.repair.await_before_sweep(operations.tickets());
                 watch::restart_all(operations, cx);
                 feed::view_changed(&before, operations, cx);
                 repair::proceed(operations, cx);
@@ -178,7 +172,7 @@ impl ShardCore {
 
     /// Prefetches into the CPU cache the repair fingerprints that writes to these tokens will update.
     pub fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
-        self.state.repair.fingerprints.prefetch(tokens);
+        self.state.repair.prefetch(tokens);
     }
 
     /// Prefetches into the CPU cache the operation that a peer's answer belongs to.
@@ -229,37 +223,25 @@ impl ShardCore {
 
     /// Returns the shard's counters since startup, and the current values of its gauges.
     pub fn stats(&self) -> Stats {
-        let repair = &self.state.repair;
-        let Tally { pairs, behind, put_off, asked, cursors, .. } = repair.rounds.tally();
         let (watches, watch_bytes) = self.state.watches.usage();
-        Stats {
+        self.state.repair.with_gauges(Stats {
             feeds: self.state.feeds.requests() as u64,
             feed_lag_millis: self.state.feeds.lag_millis(),
             copies_unanswered: self.state.flow.windows.copies() as u64,
             watches: watches as u64,
             watch_bytes: watch_bytes as u64,
-            fingerprint_bytes: repair.fingerprints.bytes() as u64,
-            fill_bytes_a_second: repair.rate_limiter.fill_rate(),
-            hint_bytes: repair.hints.bytes(),
-            hint_bytes_max: repair.hints.bytes_max(),
-            vnodes_wounded: repair.wounds.vnodes().len() as u64,
-            pairs: pairs as u64,
-            pairs_with_cursor: cursors as u64,
-            pairs_behind: behind as u64,
-            pairs_put_off: put_off as u64,
-            pairs_asked: asked as u64,
             ..self.state.stats
-        }
+        })
     }
 
     /// Why this shard is not in sync. It has no meaning while the shard is in sync.
     pub fn behind_cause(&self) -> repair::BehindCause {
-        self.state.repair.rounds.cause()
+        self.state.repair.behind_cause()
     }
 
     /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart.
     pub fn saved_cursors(&self) -> Vec<u8> {
-        self.state.repair.save(self.epoch(), self.state.durability.durable(), self.state.feeds.timeline.save())
+        self.state.repair.save(self.epoch(), self.state.durability.durable(), self.state.feeds.save())
     }
 
     /// Lowers the number of recent writes that the shard keeps for watches and feeds. A simulation has too few writes
@@ -276,7 +258,7 @@ impl ShardCore {
 
     /// Advances the repair cursors for the replica group of `key` soon. A simulation is too short for the periodic pulls.
     pub fn pull_early(&mut self, key: &ObjectKey, now: Instant) {
-        self.state.group(key).into_iter().for_each(|group| self.state.repair.rounds.pull_early(group, now));
+        self.state.members.group(key).into_iter().for_each(|group| self.state.repair.pull_early(group, now));
     }
 
     /// A time that is not before any object that this shard has logged.
@@ -291,36 +273,30 @@ impl ShardCore {
 
     /// Returns the wounded virtual nodes in ascending order: those that lack data which other replicas may have.
     pub fn wounded_vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
-        self.state.repair.wounds.vnodes()
+        self.state.repair.wounded_vnodes()
     }
 
     /// Sets the ranges in which the store has recorded a loss. Call it whenever they change, before the next event.
     pub fn set_recorded_losses(&mut self, ranges: Vec<TokenRange>) {
-        self.state.repair.wounds.recorded = ranges;
+        self.state.repair.set_recorded_losses(ranges);
     }
 
     /// The number of virtual nodes for which this shard still lacks data that it must hold after the ring change. A
     /// virtual node is counted once for each distinct replication factor among the keyspaces.
     pub fn incomplete(&self) -> usize {
-        self.state.repair.incomplete.count()
+        self.state.repair.incomplete_groups()
     }
 
     /// The number of dropped keyspaces whose keys this shard has removed since its start.
     pub fn keyspaces_removed(&self) -> u64 {
-        self.state.repair.dropped_keyspaces.removed
+        self.state.repair.keyspaces_removed()
     }
 
     /// True if this shard is ready for the next round of tombstone garbage collection. It must be fully repaired, and
     /// hold no hints and no keys of dropped keyspaces. All operations started before the last topology change must have
     /// ended.
     pub fn is_settled(&self) -> bool {
-        let repair = &self.state.repair;
-        let is_done = || !repair.begun_before.iter().any(|ticket| self.operations.has(*ticket));
-        repair.is_whole()
-            && (repair.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
-            && repair.dropped_keyspaces.are_gone()
-            && repair.rounds.has_heard_all()
-            && is_done()
+        self.state.repair.is_settled(|ticket| self.operations.has(ticket))
     }
 
     /// Returns the wounded virtual nodes (those with lost data), each with the replicas from which it must still be
@@ -337,7 +313,7 @@ impl ShardCore {
     /// Returns the ranges that may still lack writes after repair, because the source replica had lost data too. Covers
     /// the repairs since startup.
     pub fn healed_uncertainly(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
-        self.state.repair.wounds.uncertain()
+        self.state.repair.uncertain_ranges()
     }
 
     /// True if the node may reuse its actor ID after a restart. The actor ID identifies this node as the writer in the
@@ -363,11 +339,11 @@ impl ShardCore {
     }
 
     pub fn view(&self) -> &Arc<ClusterView> {
-        &self.state.view
+        self.state.members.view()
     }
 
     pub fn epoch(&self) -> u64 {
-        self.state.view.epoch
+        self.state.members.view().epoch
     }
 
     /// The number of client requests that have not been answered yet.
@@ -394,18 +370,18 @@ impl ShardCore {
     /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the CPU core
     /// is busy.
     pub fn set_load(&mut self, busy_percent: u8) {
-        self.state.repair.rate_limiter.set_load(busy_percent);
+        self.state.repair.set_load(busy_percent);
     }
 
     /// Returns the bytes that repair has scanned and received since the last call. The caller charges them to the
     /// device, and passes the resulting pause to [`ShardCore::pause_repair`].
     pub fn take_repair_bytes(&mut self) -> u64 {
-        self.state.repair.rate_limiter.take_device_bytes()
+        self.state.repair.take_device_bytes()
     }
 
     /// Makes the next steps of repair wait until `pause` has passed.
     pub fn pause_repair(&mut self, pause: core::time::Duration, now: Instant) {
-        self.state.repair.rate_limiter.pause_for_device(pause, now);
+        self.state.repair.pause(pause, now);
     }
 
     /// True if the load identified by `ticket` was started to merge an object that repair has fetched.
@@ -449,11 +425,11 @@ fn on_message(
 /// disconnects the peer and returns false.
 fn makes_sense(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
     let state = &*cx.state;
-    let is_ours = message.vnode(&state.view.ring).is_none_or(|vnode| {
-        let exists = usize::from(vnode.0) < state.view.ring.bits().count();
-        exists && shard_of(vnode, state.shards) == state.index
+    let is_ours = message.vnode(&state.members.view().ring).is_none_or(|vnode| {
+        let exists = usize::from(vnode.0) < state.members.view().ring.bits().count();
+        exists && shard_of(vnode, state.members.shards()) == state.members.shard()
     });
-    let makes_sense = is_ours && is_within_limits(message, state.view.ring.bits());
+    let makes_sense = is_ours && is_within_limits(message, state.members.view().ring.bits());
     if !makes_sense {
         cx.effects.push(Effect::Disconnect { peer: from });
     }

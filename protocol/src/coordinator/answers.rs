@@ -20,7 +20,7 @@ use crate::wire::reply::Refusal;
 pub(crate) fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.late.on_loaded();
     if let LoadResult::Object { object, .. } = &found
-        && object.purge_at().is_some_and(|purge_at| cx.state.view.is_gone(purge_at))
+        && object.purge_at().is_some_and(|purge_at| cx.state.members.view().is_gone(purge_at))
     {
         found = LoadResult::Nothing;
     }

@@ -3,9 +3,7 @@
 //!
 //! Requests have access to this context, but not to each other.
 
-use core::num::NonZeroU16;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
@@ -15,7 +13,6 @@ use super::durability::{Durability, Waiter};
 use super::flow::state::Flow;
 use super::late_replicas::{LateRank, LateReplicas};
 use super::plan::Plan;
-use super::reach::Reach;
 use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use super::shard_clock::ShardClock;
@@ -26,17 +23,18 @@ use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::hot_keys::HotKeys;
 use crate::key_list::messages::KeyAnswer;
 use crate::limits::BUSY_RETRY_AFTER;
-use crate::node::{NodeId, PeerShard, ShardIndex};
+use crate::membership::Membership;
+use crate::node::PeerShard;
 use crate::now::{Instant, Now};
 use crate::object::EncodedObject;
 use crate::planted::{Planted, is_planted};
 use crate::register::Registers;
 use crate::repair::state::RepairState;
-use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, Token, TokenRange, VNode, shard_of};
+use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, shard_of};
 use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
-use crate::view::{ClusterView, ConflictPolicy, Keyspace};
+use crate::view::ConflictPolicy;
 use crate::watch::feed::feeds::Feeds;
 use crate::watch::watches::Watches;
 use crate::wire::peer::PeerMessage;
@@ -45,10 +43,7 @@ use crate::wire::reply::{DataReply, Refusal};
 /// The state of a shard, apart from its operations in progress.
 #[derive(Debug)]
 pub(crate) struct CoreState {
-    pub(crate) index: ShardIndex,
-    pub(crate) shards: NonZeroU16,
-    pub(crate) view: Arc<ClusterView>,
-    pub(crate) reach: Reach,
+    pub(crate) members: Membership,
     pub(crate) clock: ShardClock,
     pub(crate) clock_skew: ClockSkew,
     pub(crate) durability: Durability,
@@ -84,29 +79,6 @@ pub(crate) struct CoreState {
     pub(crate) is_stopping: bool,
 }
 
-impl CoreState {
-    /// Does this shard own the key's virtual node within this node?
-    pub(crate) fn owns(&self, key: KeyRef<'_>) -> bool {
-        shard_of(self.view.ring.vnode(key.token()), self.shards) == self.index
-    }
-
-    /// Returns the keyspace of `key` and its replica group: the keys with the same virtual node and replication factor.
-    /// Returns `None` if the keyspace does not exist.
-    pub(crate) fn place(&self, key: KeyRef<'_>) -> Option<(&Keyspace, ReplicaGroup)> {
-        let (keyspace, copies) = self.view.place(key.keyspace())?;
-        Some((keyspace, ReplicaGroup { vnode: self.view.ring.vnode(key.token()), copies }))
-    }
-
-    pub(crate) fn group(&self, key: &ObjectKey) -> Option<ReplicaGroup> {
-        self.place(key.borrowed()).map(|(_, group)| group)
-    }
-
-    /// Can the shard of `node` that owns `vnode` be reached?
-    pub(crate) fn is_reachable(&self, node: NodeId, vnode: VNode) -> bool {
-        node == self.view.me || self.reach.owner(node, vnode).is_some()
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
@@ -130,7 +102,7 @@ impl Context<'_> {
     /// unreachable, or if the node is this one.
     #[inline]
     pub(crate) fn peer_at(&self, plan: &Plan, place: usize) -> Option<PeerShard> {
-        self.state.reach.owner(plan.nodes(&self.state.view)[place], plan.group.vnode)
+        self.state.members.reach().owner(plan.nodes(self.state.members.view())[place], plan.group.vnode)
     }
 
     /// Returns the reachable node in `among` that is least late. Of equally late ones it prefers the local copy, and
@@ -156,7 +128,7 @@ impl Context<'_> {
     /// Sends `message` to a peer's shard, tagged with the current topology epoch.
     pub(crate) fn send_back(&mut self, to: PeerShard, message: PeerMessage) {
         self.state.late.on_sent(to, &message, self.now.instant);
-        self.effects.push(Effect::Send { to, epoch: self.state.view.epoch, message });
+        self.effects.push(Effect::Send { to, epoch: self.state.members.view().epoch, message });
     }
 
     /// Requests a load of `key` from the local store. The result goes to the operation identified by `ticket`.
@@ -178,9 +150,9 @@ impl Context<'_> {
     /// Appends the new object of `key` to the log. If the hybrid clock needs a higher upper bound, that bound is logged
     /// first. Otherwise the clock could restart after a crash at a time earlier than the object's timestamp.
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
-        debug_assert_eq!(Some(group), self.state.group(key), "the group is that of the current view");
+        debug_assert_eq!(Some(group), self.state.members.group(key), "the group is that of the current view");
         self.raise_bound();
-        if self.state.feeds.is_active() && self.state.view.is_present(group) {
+        if self.state.feeds.is_active() && self.state.members.view().is_present(group) {
             self.state.feeds.record(key, object, self.now.instant);
         }
         self.write(group, key, Record::Object { key: key.clone(), object: object.clone() })
@@ -197,10 +169,8 @@ impl Context<'_> {
     }
 
     fn write(&mut self, group: ReplicaGroup, key: &ObjectKey, record: Record) -> Lsn {
-        self.state.repair.fingerprints.write(group, key.token());
-        self.state.repair.wounds.replace(key);
         let lsn = self.state.durability.count_append();
-        self.state.repair.history.write(group.vnode, lsn);
+        self.state.repair.on_write(group, key, lsn);
         self.state.watches.on_write(key, &record, self.now.instant);
         self.effects.push(Effect::Append { lsn, record });
         lsn
@@ -321,21 +291,23 @@ impl CoreState {
     /// True if one of this shard's virtual nodes has too few reachable replicas for a quorum. A replica counts as
     /// unreachable if its clock is too far from this node's.
     fn lacks_quorum(&self, now: Now) -> bool {
-        let (view, far) = (&self.view, self.clock_skew.far_peers(now));
-        let reaches_all = view.ring.nodes().iter().all(|node| node.id == view.me || self.reach.is_whole(node.id));
+        let (view, far) = (self.members.view(), self.clock_skew.far_peers(now));
+        let reaches_all =
+            view.ring.nodes().iter().all(|node| node.id == view.me || self.members.reach().is_whole(node.id));
         if reaches_all && far.is_empty() || is_planted(Planted::MissingQuorumUnreported) {
             return false;
         }
         let answers = |vnode, node| match node == view.me {
-            true => !self.repair.wounds.touch(vnode),
-            false => self.is_reachable(node, vnode) && !far.contains(&node),
+            true => !self.repair.is_wounded(vnode),
+            false => self.members.is_reachable(node, vnode) && !far.contains(&node),
         };
-        view.vnodes_without_quorum(answers).any(|vnode| shard_of(vnode, self.shards) == self.index)
+        view.vnodes_without_quorum(answers).any(|vnode| shard_of(vnode, self.members.shards()) == self.members.shard())
     }
 
     /// Returns the health problems that currently make this shard refuse or delay requests.
     pub(crate) fn troubles(&self, now: Now) -> Troubles {
-        let has_registers = || self.view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
+        let has_registers =
+            || self.members.view().keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
         let troubles = [
             (Trouble::DiskFull, self.durability.check_append(false) == Err(Refusal::DiskFull)),
             (Trouble::DiskFailing, self.durability.is_failing()),

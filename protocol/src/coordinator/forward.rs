@@ -50,7 +50,7 @@ pub(crate) fn start(
         return cx.refuse(requester, Refusal::Busy);
     }
     *request.options_mut() = plan.lifetime.for_peer(plan.options, cx.now.wall);
-    let (deadline, target) = (plan.deadline, cx.state.view.me);
+    let (deadline, target) = (plan.deadline, cx.state.members.view().me);
     let forward = Forward { origin, request, plan, tried: ReplicaSet::NONE, target, begun: cx.now.instant };
     let ticket = operations.insert(Operation::Forward(forward), Some(deadline));
     hand_on(ticket, Refusal::NotEnoughReplicas, operations, cx);
@@ -86,9 +86,9 @@ fn stand_in(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let place = plan.place(cx.state.view.me, cx).filter(|place| plan.is_sloppy && !plan.is_replica(*place));
+    let place = plan.place(cx.state.members.view().me, cx).filter(|place| plan.is_sloppy && !plan.is_replica(*place));
     let Some(place) = place else { return cx.refuse(requester, Refusal::NotEnoughReplicas) };
-    if let Err(refusal) = cx.state.repair.hints.check_room(plan.group, request.payload_bytes()) {
+    if let Err(refusal) = cx.state.repair.check_hint_space(plan.group, request.payload_bytes()) {
         return cx.refuse(requester, refusal);
     }
     plan.quorum.add_fallback(place);
@@ -111,7 +111,7 @@ pub(crate) fn answered(
         return; // An earlier target repeats its refusal.
     }
     if let DataReply::Refused { refusal, .. } = reply {
-        if forward.plan.epoch != cx.state.view.epoch {
+        if forward.plan.epoch != cx.state.members.view().epoch {
             return start_over(ticket, operations, cx);
         }
         if is_its_own_trouble(refusal) {

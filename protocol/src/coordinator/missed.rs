@@ -80,7 +80,7 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     if quorum.replicas().places().all(|place| quorum.has_answered(place)) {
         return;
     }
-    let (nodes, own) = (plan.nodes(&cx.state.view), plan.me.map(usize::from));
+    let (nodes, own) = (plan.nodes(cx.state.members.view()), plan.me.map(usize::from));
     let has_own = own.filter(|place| quorum.has_answered(*place));
     let holder = has_own.or_else(|| (0..nodes.len()).find(|place| quorum.has_answered(*place))).or(own);
     let missed = quorum.replicas().places().filter(|place| !quorum.has_answered(*place));
@@ -91,7 +91,7 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let Some(holder) = holder else { return };
     for (behind, peer) in missed.into_iter().filter(|(behind, _)| *behind != holder) {
         if !peer.is_some_and(|peer| cx.state.flow.windows.owe_notice(peer, cx.now.instant)) {
-            cx.state.repair.findings.push(Finding::There { key: key.clone(), behind, holder });
+            cx.state.repair.report_stale(Finding::There { key: key.clone(), behind, holder });
         }
     }
 }

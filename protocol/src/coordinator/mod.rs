@@ -59,7 +59,7 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
         DataRequest::Put { .. } | DataRequest::Change { .. } | DataRequest::Edit { .. } => stats.puts += 1,
         DataRequest::Delete { .. } => stats.deletes += 1,
     }
-    if !cx.state.view.access.allows(principal, action_of(&request)) {
+    if !cx.state.members.view().access.allows(principal, action_of(&request)) {
         // Report a permission error as `UnknownKeyspace`, which clients of all versions understand. Its message
         // mentions both causes: a missing keyspace and a missing permission.
         return cx.refuse(Requester::Client(origin), Refusal::UnknownKeyspace);

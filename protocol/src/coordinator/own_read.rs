@@ -59,29 +59,29 @@ impl ShardCore {
         options: RequestOptions,
     ) -> Option<Receipt> {
         let state = self.state();
-        if state.is_stopping || !state.view.access.allows(principal, GuardedAction::Read(key.keyspace())) {
+        if state.is_stopping || !state.members.view().access.allows(principal, GuardedAction::Read(key.keyspace())) {
             return None;
         }
-        let (keyspace, group) = state.place(key)?;
+        let (keyspace, group) = state.members.place(key)?;
         let is_register = keyspace.policy == ConflictPolicy::Register;
-        if !state.owns(key)
+        if !state.members.owns(key)
             || options.ttl.is_some()
             || is_register && !(options.takes_any_copy && wants_majority(&options))
         {
             return None;
         }
-        let placement = state.view.placement(group);
+        let placement = state.members.view().placement(group);
         let replicas = placement.ring.count();
         let is_of_one = placement.ring == placement.next
             && level(Access::Read, &options, keyspace).required(replicas) == Some(1)
-            && placement.place(state.view.me).is_some_and(|place| placement.ring.has(place));
+            && placement.place(state.members.view().me).is_some_and(|place| placement.ring.has(place));
         if !is_of_one
             || state.repair.is_recovering(group, key.token())
             || deadline(&options, now.instant, now.instant) <= now.instant
         {
             return None;
         }
-        let (epoch, coordinator) = (state.view.epoch, state.view.me);
+        let (epoch, coordinator) = (state.members.view().epoch, state.members.view().me);
         let receipt = Receipt { epoch, coordinator, replicas, required: 1, answered: 1, strict: true };
         debug_assert_eq!(
             Some(receipt),
@@ -116,7 +116,9 @@ impl ShardCore {
     pub fn may_answer_fetch(&self, epoch: u64, key: KeyRef<'_>) -> bool {
         let state = self.state();
         let is_complete = |group| !state.repair.is_recovering(group, key.token());
-        epoch == state.view.epoch && state.owns(key) && state.place(key).is_some_and(|(_, group)| is_complete(group))
+        epoch == state.members.view().epoch
+            && state.members.owns(key)
+            && state.members.place(key).is_some_and(|(_, group)| is_complete(group))
     }
 
     /// Validates the cursor of a peer's fetch. Returns the local record up to which the peer has merged everything of
@@ -126,15 +128,16 @@ impl ShardCore {
         if is_planted(Planted::CoverIgnoresLineage) {
             return Some(cursor.upto);
         }
-        state.repair.merged_upto(&state.view, state.place(key)?.1, cursor)
+        state.repair.merged_upto(state.members.view(), state.members.place(key)?.1, cursor)
     }
 
     /// True if this node is a replica of `key`, and of two objects of it the later one always wins.
     pub fn is_lww_replica(&self, key: KeyRef<'_>) -> bool {
         let state = self.state();
-        let is_it =
-            |(keyspace, group): (&Keyspace, _)| keyspace.policy == ConflictPolicy::Lww && state.view.is_replica(group);
-        state.place(key).is_some_and(is_it)
+        let is_it = |(keyspace, group): (&Keyspace, _)| {
+            keyspace.policy == ConflictPolicy::Lww && state.members.view().is_replica(group)
+        };
+        state.members.place(key).is_some_and(is_it)
     }
 
     /// Records a peer's wall clock for skew detection, from a message that bypasses [`ShardCore::handle`].

@@ -61,7 +61,7 @@ pub(crate) fn start(
         cx.state.clock.observe(cx.now, seen.latest()).map_err(|_| Refusal::ContextFromFuture)?;
         check_possible(&plan, value.is_none(), cx)?;
         if is_planted(Planted::BusyWhileMemberIsDown) {
-            let (view, reach) = (&cx.state.view, &cx.state.reach);
+            let (view, reach) = (cx.state.members.view(), cx.state.members.reach());
             if view.ring.nodes().iter().any(|node| node.id != view.me && !reach.is_whole(node.id)) {
                 return Err(Refusal::Busy);
             }

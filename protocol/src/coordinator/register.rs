@@ -59,6 +59,7 @@ use super::requester::Requester;
 use crate::causality::Ballot;
 use crate::limits::{HEDGE_DELAY_MIN, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
 use crate::register::record::Version;
+use crate::register::table::RegisterWork;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
@@ -219,7 +220,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
 
 /// Selects the replicas and quorum of a register operation again if the topology has changed.
 fn replan(register: &mut Register, cx: &mut Context<'_>) -> Result<(), Refusal> {
-    if register.plan.epoch == cx.state.view.epoch {
+    if register.plan.epoch == cx.state.members.view().epoch {
         return Ok(());
     }
     register.is_spreading = false;
@@ -257,23 +258,20 @@ fn take(ticket: Ticket, operations: &mut InFlight) -> Option<Box<Register>> {
 /// - starts a Paxos round for each key whose records repair could not merge.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
-    let registers = &cx.state.registers;
-    if !(registers.votes.is_empty() && registers.free.is_empty() && registers.unsettled.is_empty()) {
+    if cx.state.registers.has_work() {
         run_queued(operations, cx);
     }
 }
 
 #[inline(never)]
 fn run_queued(operations: &mut InFlight, cx: &mut Context<'_>) {
-    loop {
-        if let Some((ticket, epoch, vote)) = cx.state.registers.votes.pop() {
-            on_answer(ticket, (cx.state.view.me, epoch), vote, operations, cx);
-        } else if let Some(key) = cx.state.registers.free.pop() {
-            next_turn(&key, operations, cx);
-        } else if let Some((pull, key)) = cx.state.registers.unsettled.pop() {
-            settle(pull, key, operations, cx);
-        } else {
-            return;
+    while let Some(work) = cx.state.registers.take_work() {
+        match work {
+            RegisterWork::CountVote { ticket, epoch, vote } => {
+                on_answer(ticket, (cx.state.members.view().me, epoch), vote, operations, cx);
+            }
+            RegisterWork::NextTurn(key) => next_turn(&key, operations, cx),
+            RegisterWork::Settle { pull, key } => settle(pull, key, operations, cx),
         }
     }
 }

@@ -9,10 +9,6 @@
 //!
 //! Clients pipeline their requests, so gets of a hot key often arrive in the same iteration.
 
-use super::get::operation::Get;
-use super::in_flight::{InFlight, Operation};
-use super::plan::Plan;
-use crate::now::Instant;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 
@@ -32,18 +28,9 @@ impl Default for Sharing {
 }
 
 impl Sharing {
-    /// Finds a running get whose answer a new get of `key`, starting `now`, can share.
-    pub(super) fn find<'a>(
-        &self,
-        key: &ObjectKey,
-        plan: &Plan,
-        now: Instant,
-        operations: &'a mut InFlight,
-    ) -> Option<&'a mut Get> {
-        match operations.get_mut(self.0[place(key)]?) {
-            Some(Operation::Get(get)) if get.takes_along(key, plan, now) => Some(get),
-            Some(_) | None => None,
-        }
+    /// The latest get of `key`, or of another key with the same slot. It may have ended.
+    pub(super) fn latest(&self, key: &ObjectKey) -> Option<Ticket> {
+        self.0[place(key)]
     }
 
     /// Records `ticket` as the latest get of `key`, so that other gets can share its answer.

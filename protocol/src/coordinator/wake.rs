@@ -137,7 +137,7 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
         match operations.get_mut(ticket) {
             // Skip operations that are already planned for the new epoch. A restart earlier in this loop can move an
             // operation to a later slot, so the loop meets it again.
-            Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.state.view.epoch) => {}
+            Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.state.members.view().epoch) => {}
             Some(Operation::Put(put)) if !put.is_waiting() => put::view_changed(ticket, operations, cx),
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
             Some(Operation::Register(_)) => register::view_changed(ticket, operations, cx),

@@ -49,7 +49,7 @@ impl KeyAsker {
 impl KeyScan {
     /// Collects the matching keys from one page of the store scan. Returns true if the answer is complete.
     pub(super) fn take(&mut self, page: ScannedPage, cx: &Context<'_>) -> bool {
-        let bits = cx.state.view.ring.bits();
+        let bits = cx.state.members.view().ring.bits();
         self.entries += page.objects.len() + page.skipped;
         for found in page.objects {
             let (key, wall) = (found.key, cx.now.wall);

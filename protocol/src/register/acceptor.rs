@@ -32,17 +32,17 @@ fn admit(
     operations: &InFlight,
     cx: &mut Context<'_>,
 ) -> Result<ReplicaGroup, Refusal> {
-    let (keyspace, group) = cx.state.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
+    let (keyspace, group) = cx.state.members.place(key.borrowed()).ok_or(Refusal::UnknownKeyspace)?;
     if keyspace.policy != ConflictPolicy::Register {
         return Err(Refusal::OtherPolicy);
     }
-    if !cx.state.view.is_replica(group) {
+    if !cx.state.members.view().is_replica(group) {
         return Err(Refusal::BadRequest);
     }
     if let (Asker::Peer(PeerRequest { peer, .. }), Ask::Prepare(_) | Ask::Accept(_)) = (asker, ask)
-        && !cx.state.view.replicas(group).any(|replica| replica == peer.node)
+        && !cx.state.members.view().replicas(group).any(|replica| replica == peer.node)
     {
-        cx.state.repair.rounds.note_outside_coordinator(peer);
+        cx.state.repair.note_outside_coordinator(peer);
     }
     asker.check_epoch(cx)?;
     if !cx.state.repair.votes(group, key.token()) {

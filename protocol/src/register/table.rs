@@ -21,15 +21,50 @@ pub(crate) struct Registers {
     leads: Leads,
     /// This shard's Paxos votes on its own requests, each with the request's ID and topology epoch. They are delivered
     /// once the current event has been handled.
-    pub(crate) votes: Vec<(Ticket, u64, Vote)>,
+    votes: Vec<(Ticket, u64, Vote)>,
     /// The keys whose active request has ended, so that the next queued request can start.
-    pub(crate) free: Vec<ObjectKey>,
+    free: Vec<ObjectKey>,
     /// The registers that need a new Paxos round, because another replica's copy could not be merged. If repair fetched
     /// that copy, the `Ticket` identifies the repair operation to notify afterwards.
-    pub(crate) unsettled: Vec<(Option<Ticket>, ObjectKey)>,
+    unsettled: Vec<(Option<Ticket>, ObjectKey)>,
+}
+
+/// Work on registers that runs at the end of the current event.
+#[derive(Debug)]
+pub(crate) enum RegisterWork {
+    /// Count this shard's vote on its own request.
+    CountVote { ticket: Ticket, epoch: u64, vote: Vote },
+    /// Start the next queued operation of the key.
+    NextTurn(ObjectKey),
+    /// Run a no-op Paxos round, and report its outcome to `pull`.
+    Settle { pull: Option<Ticket>, key: ObjectKey },
 }
 
 impl Registers {
+    pub(crate) fn queue_own_vote(&mut self, ticket: Ticket, epoch: u64, vote: Vote) {
+        self.votes.push((ticket, epoch, vote));
+    }
+
+    pub(crate) fn queue_next_turn(&mut self, key: ObjectKey) {
+        self.free.push(key);
+    }
+
+    pub(crate) fn queue_settling(&mut self, pull: Option<Ticket>, key: ObjectKey) {
+        self.unsettled.push((pull, key));
+    }
+
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        !(self.votes.is_empty() && self.free.is_empty() && self.unsettled.is_empty())
+    }
+
+    /// Removes and returns the next piece of queued work. Votes come first, and no-op rounds last.
+    pub(crate) fn take_work(&mut self) -> Option<RegisterWork> {
+        let vote = self.votes.pop().map(|(ticket, epoch, vote)| RegisterWork::CountVote { ticket, epoch, vote });
+        vote.or_else(|| self.free.pop().map(RegisterWork::NextTurn))
+            .or_else(|| self.unsettled.pop().map(|(pull, key)| RegisterWork::Settle { pull, key }))
+    }
+
     /// Queues the change request with the ID `ticket` behind the other changes of `key`. Returns `Some(true)` if the
     /// request can start immediately, `Some(false)` if it must wait, and `None` if the queue is full.
     pub(crate) fn enter(&mut self, key: &ObjectKey, ticket: Ticket) -> Option<bool> {

@@ -57,13 +57,13 @@ impl Asker {
     /// Promises and acceptances count only in the epoch of the request.
     pub(super) fn check_epoch(self, cx: &Context<'_>) -> Result<(), Refusal> {
         let (Asker::Peer(PeerRequest { epoch, .. }) | Asker::Own(_, epoch)) = self;
-        if epoch == cx.state.view.epoch { Ok(()) } else { Err(Refusal::EpochTooOld) }
+        if epoch == cx.state.members.view().epoch { Ok(()) } else { Err(Refusal::EpochTooOld) }
     }
 
     pub(super) fn reply(self, vote: Vote, cx: &mut Context<'_>) {
         match self {
             Asker::Peer(PeerRequest { peer, ticket, .. }) => cx.send_back(peer, PeerMessage::RegVote { ticket, vote }),
-            Asker::Own(ticket, epoch) => cx.state.registers.votes.push((ticket, epoch, vote)),
+            Asker::Own(ticket, epoch) => cx.state.registers.queue_own_vote(ticket, epoch, vote),
         }
     }
 }

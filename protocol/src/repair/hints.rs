@@ -19,12 +19,13 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::event::ScannedObject;
 use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL};
+use crate::membership::own_vnodes;
 use crate::node::{NodeId, ShardIndex};
 use crate::now::Instant;
 use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::view::ClusterView;
 use crate::wire::peer::PeerMessage;
-use state::{Count, own_vnodes};
+use state::Count;
 
 /// Notifies replicas of the hints that this shard holds for them, if that is due. Removes hints that all replicas have
 /// pulled.
@@ -37,8 +38,8 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     let mut offers = Vec::new();
     for (group, held) in &cx.state.repair.hints.held {
         let lacks = |node: &NodeId| held.handed.get(node).is_none_or(|upto| *upto < held.last);
-        let lacking = cx.state.view.replicas(*group).filter(lacks);
-        let reachable = lacking.filter_map(|node| cx.state.reach.owner(node, group.vnode));
+        let lacking = cx.state.members.view().replicas(*group).filter(lacks);
+        let reachable = lacking.filter_map(|node| cx.state.members.reach().owner(node, group.vnode));
         offers.extend(reachable.map(|to| (to, PeerMessage::HintsHeld { group: *group, bytes: held.bytes })));
     }
     offers.into_iter().for_each(|(to, offer)| cx.send_back(to, offer));
@@ -52,10 +53,10 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
 fn let_go(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let Some(held) = state.repair.hints.held.get_mut(&group) else { return };
-    if held.is_going || !held.is_handed_over(group, &state.view) {
+    if held.is_going || !held.is_handed_over(group, state.members.view()) {
         return;
     }
-    if held.is_former_copy && is_foreign(group.vnode, &state.view) {
+    if held.is_former_copy && is_foreign(group.vnode, state.members.view()) {
         state.repair.hints.drop_at.get_or_insert(cx.now.instant + DROP_VNODES_AFTER);
     } else {
         held.is_going = true;
@@ -71,7 +72,7 @@ fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
 /// Asks the store to drop the data of vnodes that this node no longer replicates and has fully handed off. Does nothing
 /// before the scheduled time.
 pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
-    let (view, repair) = (&cx.state.view, &mut cx.state.repair);
+    let (view, repair) = (cx.state.members.view(), &mut cx.state.repair);
     let hints = &mut repair.hints;
     // Wait until the startup scan has counted the stored hints, because uncounted hints have not been handed off.
     if repair.ingest.is_under_way()
@@ -116,7 +117,7 @@ pub(crate) fn handed_over(
     // Ignore the acknowledged hint position `mark` if it predates this shard's restart, or lies beyond the last stored
     // hint.
     let is_possible = mark.life == hints.mark.life && mark.taken <= hints.mark.taken;
-    let counts = is_possible && state.view.replicas(group).any(|replica| replica == from);
+    let counts = is_possible && state.members.view().replicas(group).any(|replica| replica == from);
     let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
     let known = held.handed.entry(from).or_default();
     *known = mark.taken.max(*known);
@@ -182,8 +183,8 @@ pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Accounts for an object found by the startup scan, if it is a hint.
 pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
-    let Some(group) = cx.state.group(&found.key) else { return };
-    if !cx.state.view.is_replica(group) && !cx.state.view.is_gone(found.purge_at) {
+    let Some(group) = cx.state.members.group(&found.key) else { return };
+    if !cx.state.members.view().is_replica(group) && !cx.state.members.view().is_gone(found.purge_at) {
         let bytes = found.object.as_ref().map_or(0, |object| object.bytes().len());
         cx.state.repair.hints.take(group, bytes as u64);
     }

@@ -41,7 +41,7 @@ pub(super) fn proceed(cx: &mut Context<'_>) {
         cx.raise_bound();
     }
     let time_max = cx.state.clock.bound_appended();
-    let is_of_large = |chunk: &RecordChunk| large == Some(cx.state.view.ring.vnode(chunk.tokens.first));
+    let is_of_large = |chunk: &RecordChunk| large == Some(cx.state.members.view().ring.vnode(chunk.tokens.first));
     let lists =
         <[Vec<_>; 2]>::from(chunks.into_iter().partition::<Vec<_>, _>(is_of_large)).into_iter().flat_map(disjoint);
     let mut later: VecDeque<Effect> = lists.map(|chunks| Effect::Import { chunks, time_max }).collect();
@@ -69,7 +69,7 @@ fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
 
 /// Asks the store to drop all its data in `vnodes`. No other bulk write may be in progress.
 pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
-    let ranges = vnodes.iter().map(|vnode| cx.state.view.ring.bits().tokens(*vnode)).collect();
+    let ranges = vnodes.iter().map(|vnode| cx.state.members.view().ring.bits().tokens(*vnode)).collect();
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
     let before = cx.state.repair.ingest.under_way.replace(BulkWrite { vnodes, is_drop: true, ..BulkWrite::default() });
     debug_assert!(before.is_none(), "one bulk change at a time");
@@ -83,7 +83,7 @@ pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations
     let repair = &mut cx.state.repair;
     let Some(mut write) = repair.ingest.under_way.take() else { return };
     for vnode in &write.vnodes {
-        repair.fingerprints.forget(*vnode, cx.state.view.ring.bits().tokens(*vnode));
+        repair.fingerprints.forget(*vnode, cx.state.members.view().ring.bits().tokens(*vnode));
     }
     if !write.is_drop {
         feed::serve::filled(&write.vnodes.iter().copied().collect::<Vec<_>>(), operations, cx);

@@ -23,13 +23,14 @@ mod complete;
 mod digest_sums;
 mod dropped_keyspaces;
 mod fingerprints;
-pub mod hints;
+mod hints;
 mod history;
 mod ingest;
+mod interface;
 pub mod messages;
 pub(crate) mod order;
 pub(crate) mod peer_messages;
-pub mod pull;
+pub(crate) mod pull;
 mod rate_limiter;
 pub(crate) mod read_repair;
 mod record_check;
@@ -37,7 +38,7 @@ mod repair_limits;
 mod saved;
 pub mod scheduler;
 pub(crate) mod state;
-pub mod store_scan;
+pub(crate) mod store_scan;
 pub mod tree_node;
 pub(crate) mod wounds;
 
@@ -93,17 +94,17 @@ pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
 
 /// Adapts the repair state to a new cluster view. Replica groups whose replicas have changed are compared again.
 pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if cx.state.view.sweeps != before.sweeps {
+    if cx.state.members.view().sweeps != before.sweeps {
         cx.state.stats.sweeps += 1;
         end_all(operations, cx, |_| true);
         cx.state.repair.rounds.compare_anew(cx.now.instant);
     }
     let state = &mut *cx.state;
-    state.repair.dropped_keyspaces.adopt(before, &state.view);
-    let was_told_early = state.repair.repairs.take_early(state.view.epoch);
-    if state.view.has_regrouped(before) {
+    state.repair.dropped_keyspaces.adopt(before, state.members.view());
+    let was_told_early = state.repair.repairs.take_early(state.members.view().epoch);
+    if state.members.view().has_regrouped(before) {
         state.repair.fingerprints.forget_all();
-    } else if state.view.keeps_as(before) {
+    } else if state.members.view().keeps_as(before) {
         if was_told_early {
             state.repair.rounds.missed_something(cx.now.instant);
         }
@@ -115,17 +116,17 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     end_all(operations, cx, |_| true);
     cx.state.repair.ingest.forget();
     let state = &mut *cx.state;
-    state.repair.hints.adopt(before, &state.view, state.index, state.shards);
-    state.repair.rounds.adopt(&state.view, state.index, state.shards, cx.now.instant);
+    state.repair.hints.adopt(before, state.members.view(), state.members.shard(), state.members.shards());
+    state.repair.rounds.adopt(state.members.view(), state.members.shard(), state.members.shards(), cx.now.instant);
     let repair = &mut state.repair;
-    repair.draw_lineages(before, &state.view);
+    repair.draw_lineages(before, state.members.view());
     repair.wounds.keep(|vnode| repair.rounds.owe(vnode, cx.now.instant));
-    repair.begin_to_complete(&state.view);
+    repair.begin_to_complete(state.members.view());
     wounds::conclude(cx);
 }
 
 /// Aborts the repair pulls of all replica groups for which `concerns` returns true. They are retried later.
-pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(ReplicaGroup) -> bool) {
+fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(ReplicaGroup) -> bool) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         if let Some(Operation::Pull(pull)) = operations.get_mut(ticket)

@@ -44,7 +44,7 @@ pub(crate) fn deliver(
         }
         PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {
-            let view = &cx.state.view;
+            let view = cx.state.members.view();
             // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
             let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
             if view.has(group) && view.is_replica(group) && is_hint {
@@ -52,12 +52,12 @@ pub(crate) fn deliver(
             }
         }
         PeerMessage::Missed => {
-            let shards = cx.state.reach.shards(peer.node);
+            let shards = cx.state.members.reach().shards(peer.node);
             shards.into_iter().for_each(|shards| cx.state.repair.rounds.missed_from(peer, shards, cx.now.instant));
         }
         // Accept a replica's acknowledgement of hints only from the current topology epoch. In another epoch, the group
         // may have different replicas.
-        PeerMessage::HintsTaken { group, mark } if epoch == cx.state.view.epoch => {
+        PeerMessage::HintsTaken { group, mark } if epoch == cx.state.members.view().epoch => {
             hints::handed_over(peer.node, group, mark, operations, cx);
         }
         _ => {}

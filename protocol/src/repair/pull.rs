@@ -61,10 +61,10 @@ impl SourceState {
     /// Returns the state that this shard reports to a replica that is repairing `group` from it.
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
-        let is_whole = repair.is_intact_source(&cx.state.view, group);
+        let is_whole = repair.is_intact_source(cx.state.members.view(), group);
         // The repair cursor may include log records that are not durable yet, because the answer is sent only after
         // they are.
-        let has_cursors = repair.has_valid_history(&cx.state.view, group);
+        let has_cursors = repair.has_valid_history(cx.state.members.view(), group);
         let cursor = has_cursors.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
@@ -72,17 +72,17 @@ impl SourceState {
 
 /// Starts a repair pull, or postpones it if the replica to pull from is unreachable.
 pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let Some(source) = cx.state.reach.owner(task.source, task.group.vnode) else {
+    let Some(source) = cx.state.members.reach().owner(task.source, task.group.vnode) else {
         let was_asked = cx.state.repair.rounds.put_off(task);
         cx.state.stats.comparisons_missed += u64::from(was_asked);
         return;
     };
     cx.state.repair.pulls += 1;
-    let tokens = cx.state.view.ring.bits().tokens(task.group.vnode);
+    let tokens = cx.state.members.view().ring.bits().tokens(task.group.vnode);
     let pull = Pull {
         task,
         source,
-        epoch: cx.state.view.epoch,
+        epoch: cx.state.members.view().epoch,
         end: cx.now.instant + PULL_TIME_MAX,
         source_state: None,
         changes: task.position.map(|position| ChangePull::new(position, tokens)),
@@ -182,7 +182,7 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     repair.wounds.on_pulled(task.group.vnode, is_whole, has_objects);
     wounds::pulled(task.group.vnode, was_non_voting, cx);
     let repair = &mut cx.state.repair;
-    repair.look_whether_complete(&cx.state.view, task.group.vnode);
+    repair.look_whether_complete(cx.state.members.view(), task.group.vnode);
     if !is_whole && repair.incomplete.has(task.group) {
         repair.rounds.pull_again(task, cx.now.instant);
     }

@@ -24,12 +24,14 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
             cx.state.stats.read_repairs += 1;
             replica::absorb(None, key, object, operations, cx);
         }
-        Finding::There { key, behind, holder } if behind == cx.state.view.me => begin(key, holder, operations, cx),
+        Finding::There { key, behind, holder } if behind == cx.state.members.view().me => {
+            begin(key, holder, operations, cx)
+        }
         Finding::There { key, behind, holder } => {
-            let (state, vnode) = (&*cx.state, cx.state.view.ring.vnode(key.token()));
+            let (state, vnode) = (&*cx.state, cx.state.members.view().ring.vnode(key.token()));
             // Send the stale-key notice even if the node is unreachable. The connection then records that the node has
             // missed a message.
-            let shards = state.reach.shards(behind).unwrap_or(state.shards);
+            let shards = state.members.reach().shards(behind).unwrap_or(state.members.shards());
             let to = PeerShard { node: behind, shard: shard_of(vnode, shards) };
             cx.send_back(to, PeerMessage::Stale { key, holder });
         }
@@ -44,9 +46,9 @@ pub(crate) fn on_stale(
     cx: &mut Context<'_>,
 ) {
     let state = &mut *cx.state;
-    if !state.group(&key).is_some_and(|group| state.view.is_replica(group)) {
+    if !state.members.group(&key).is_some_and(|group| state.members.view().is_replica(group)) {
         state.stats.read_repairs_dropped += 1;
-        if state.view.epoch < epoch {
+        if state.members.view().epoch < epoch {
             state.repair.repairs.note_early(epoch);
         }
         return;
@@ -63,7 +65,7 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
         *again = Some(holder);
         return;
     }
-    let source = state.reach.owner(holder, state.view.ring.vnode(key.token()));
+    let source = state.members.reach().owner(holder, state.members.view().ring.vnode(key.token()));
     match source.filter(|_| repairs.len() < READ_REPAIRS_MAX) {
         Some(source) => {
             repairs.insert(key.token(), None);
@@ -90,7 +92,7 @@ pub(crate) fn fetched(
     repair.end(cx);
     match answer {
         // Accept the object only if it was sent in the current topology epoch. Otherwise it may be out of date.
-        FetchAnswer::Object(object) if epoch == cx.state.view.epoch => {
+        FetchAnswer::Object(object) if epoch == cx.state.members.view().epoch => {
             cx.state.stats.read_repairs += 1;
             replica::absorb(None, repair.key, object, operations, cx);
         }

@@ -1,4 +1,5 @@
-//! A shard's state for repair.
+//! A shard's state for repair. Its fields are visible only within `repair`; `interface` has the methods for the rest
+//! of the shard.
 
 use super::complete::Incomplete;
 use super::dropped_keyspaces::state::DroppedKeyspaces;
@@ -25,28 +26,28 @@ use crate::wire::reply::Refusal;
 /// The repair state of a shard: the data that it knows to be missing, here and on other replicas.
 #[derive(Debug)]
 pub(crate) struct RepairState {
-    pub(crate) fingerprints: Fingerprints,
-    pub(crate) history: History,
-    pub(crate) rounds: RepairScheduler,
-    pub(crate) wounds: Wounds,
-    pub(crate) hints: Hints,
-    pub(crate) repairs: Repairs,
-    pub(crate) ingest: Ingest,
-    pub(crate) incomplete: Incomplete,
-    pub(crate) dropped_keyspaces: DroppedKeyspaces,
+    pub(super) fingerprints: Fingerprints,
+    pub(super) history: History,
+    pub(super) rounds: RepairScheduler,
+    pub(super) wounds: Wounds,
+    pub(super) hints: Hints,
+    pub(super) repairs: Repairs,
+    pub(super) ingest: Ingest,
+    pub(super) incomplete: Incomplete,
+    pub(super) dropped_keyspaces: DroppedKeyspaces,
     /// The results of merging objects fetched by repair, each with the ID of its repair session. They are delivered
     /// once the current event has been handled.
-    pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
+    pub(super) merged: Vec<(Ticket, Result<(), Refusal>)>,
     /// The IDs of the operations that were in progress at the last topology change. They may carry old versions of
     /// deleted objects, so the next tombstone garbage collection waits for them.
-    pub(crate) begun_before: Vec<Ticket>,
+    pub(super) begun_before: Vec<Ticket>,
     /// The stale replicas that reads and writes have detected during the current event.
-    pub(crate) findings: Vec<Finding>,
+    pub(super) findings: Vec<Finding>,
     /// The number of repair pulls (fetches of missing objects from another replica) in progress.
-    pub(crate) pulls: usize,
+    pub(super) pulls: usize,
     /// The store scans that this shard is running for its peers' repair requests.
-    pub(crate) surveys: Vec<PeerSurvey>,
-    pub(crate) rate_limiter: RepairRateLimiter,
+    pub(super) surveys: Vec<PeerSurvey>,
+    pub(super) rate_limiter: RepairRateLimiter,
 }
 
 impl RepairState {
@@ -102,7 +103,7 @@ impl RepairState {
 
     /// Marks `ranges` as wounded, meaning that this replica may have lost data in them. It does not serve these ranges
     /// until it has repaired them from every other replica.
-    pub(crate) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], now: Instant) {
+    pub(super) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], now: Instant) {
         let bits = view.ring.bits();
         let has_registers = view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
         for range in ranges {

@@ -15,7 +15,6 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use super::change_scan::ChangeScan;
-use super::hints::state::own_vnodes;
 use super::messages::{ChangeAnswer, ChangeAsk, SourceState, Wanted};
 use super::rate_limiter::RepairTraffic;
 use super::tree_node::{TreeNode, mark_of, part_of};
@@ -27,6 +26,7 @@ use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
     OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
 };
+use crate::membership::own_vnodes;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
@@ -63,7 +63,7 @@ pub(crate) fn asked(
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
         PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens)),
         PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
-            match cx.state.repair.merged_upto(&cx.state.view, group, cursor) {
+            match cx.state.repair.merged_upto(cx.state.members.view(), group, cursor) {
                 Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
                 None => Task::RefuseCursor,
             }
@@ -81,7 +81,7 @@ fn admit(
     if question.is_outdated(cx) {
         return Err(Refusal::EpochTooOld);
     }
-    if !cx.state.view.has(group) {
+    if !cx.state.members.view().has(group) {
         return Err(Refusal::UnknownKeyspace);
     }
     // A repeated request means that the peer has given up on the first one, so cancel the earlier scan. The Merkle tree
@@ -135,7 +135,7 @@ pub(crate) fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let (source_state, epoch) = (SourceState::of(group, cx), cx.state.view.epoch);
+    let (source_state, epoch) = (SourceState::of(group, cx), cx.state.members.view().epoch);
     let mut store_scan = StoreScan { requester, group, task, source_state, epoch, rest: VecDeque::new() };
     store_scan.plan(cx);
     let ticket = operations.insert(Operation::StoreScan(Box::new(store_scan)), None);
@@ -268,10 +268,10 @@ impl StoreScan {
         if is_planted(Planted::OutdatedScanAnswered) {
             return None;
         }
-        if self.epoch != cx.state.view.epoch {
+        if self.epoch != cx.state.members.view().epoch {
             return Some(Refusal::EpochTooOld);
         }
-        let is_intact = cx.state.repair.is_intact_source(&cx.state.view, self.group);
+        let is_intact = cx.state.repair.is_intact_source(cx.state.members.view(), self.group);
         (self.source_state.is_whole && !is_intact).then_some(Refusal::Unreadable)
     }
 
@@ -282,9 +282,11 @@ impl StoreScan {
 
     /// Sets `rest` to the token ranges that this scan must read next. They depend on the scan's purpose (`task`).
     fn plan(&mut self, cx: &mut Context<'_>) {
-        let (vnode, bits) = (self.group.vnode, cx.state.view.ring.bits());
+        let (vnode, bits) = (self.group.vnode, cx.state.members.view().ring.bits());
         self.rest = match &mut self.task {
-            Task::Compare(sums) => cx.state.repair.fingerprints.sum(sums, &cx.state.view, cx.now.instant).into(),
+            Task::Compare(sums) => {
+                cx.state.repair.fingerprints.sum(sums, cx.state.members.view(), cx.now.instant).into()
+            }
             Task::List { parts, .. } | Task::Doubt { parts, .. } => {
                 parts.iter().map(|part| part.tokens(vnode, bits)).collect()
             }
@@ -292,9 +294,9 @@ impl StoreScan {
             Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
             Task::Changes(_) | Task::Export(_) | Task::RefuseCursor => VecDeque::new(),
             Task::Forget => [bits.tokens(vnode)].into(),
-            Task::Count => hints::places(&cx.state.view, cx.state.index, cx.state.shards),
+            Task::Count => hints::places(cx.state.members.view(), cx.state.members.shard(), cx.state.members.shards()),
             Task::RemoveDropped => {
-                let own = own_vnodes(&cx.state.view, cx.state.index, cx.state.shards);
+                let own = own_vnodes(cx.state.members.view(), cx.state.members.shard(), cx.state.members.shards());
                 own.map(|vnode| bits.tokens(vnode)).collect()
             }
         };
@@ -302,7 +304,7 @@ impl StoreScan {
 
     /// Processes one page of scan results, and marks the page's tokens as read.
     fn take(&mut self, page: ScannedPage, cx: &mut Context<'_>) {
-        let bits = cx.state.view.ring.bits();
+        let bits = cx.state.members.view().ring.bits();
         if let Task::Compare(sums) = &mut self.task {
             let (first_page, fingerprints) =
                 ((&page, bits.tokens(self.group.vnode)), &mut cx.state.repair.fingerprints);
@@ -315,7 +317,7 @@ impl StoreScan {
                 hints::counted(&found, cx);
             } else if let Task::RemoveDropped = self.task {
                 dropped_keyspaces::found(&found.key, cx);
-            } else if cx.state.group(&found.key) == Some(self.group) && !self.note(found, bits, cx) {
+            } else if cx.state.members.group(&found.key) == Some(self.group) && !self.note(found, bits, cx) {
                 return self.rest.clear();
             }
         }
@@ -345,7 +347,7 @@ impl StoreScan {
     fn note(&mut self, found: ScannedObject, bits: VNodeBits, cx: &mut Context<'_>) -> bool {
         let gives_nothing =
             matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::WoundedGivesNothing);
-        if gives_nothing && !self.source_state.is_whole || cx.state.view.is_gone(found.purge_at) {
+        if gives_nothing && !self.source_state.is_whole || cx.state.members.view().is_gone(found.purge_at) {
             return true;
         }
         let mark = mark_of(&found.key, found.digest);

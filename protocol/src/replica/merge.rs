@@ -52,9 +52,9 @@ impl MergeSource {
     pub(super) fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
             MergeSource::Peer(question) => question.reply(outcome, cx),
-            MergeSource::Pull(PulledBy { ticket, .. }) => cx.state.repair.merged.push((ticket, outcome)),
+            MergeSource::Pull(PulledBy { ticket, .. }) => cx.state.repair.report_merged(ticket, outcome),
             MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
-                cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
+                cx.state.repair.report_missed(group, cx.now.instant);
             }
             MergeSource::ReadRepair(_) => {}
             MergeSource::WriteBack(ticket) => cx.state.write_backs.push(WriteBackStep::Merged(ticket, outcome)),
@@ -85,10 +85,10 @@ impl Merge {
         cx: &mut Context<'_>,
     ) -> Progress {
         // While the key was being loaded, its keyspace may have been dropped or given another replication factor.
-        let Some(group) = cx.state.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
+        let Some(group) = cx.state.members.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
         self.group = group;
         if let MergeSource::Peer(question) = self.merge_source
-            && question.epoch < cx.state.view.epoch
+            && question.epoch < cx.state.members.view().epoch
         {
             return self.refuse(Refusal::EpochTooOld, cx);
         }
@@ -148,7 +148,7 @@ impl Merge {
             self.merge_source.reply(Ok(()), cx);
             return Progress::Settled;
         }
-        cx.state.registers.unsettled.push((pull, self.key.clone()));
+        cx.state.registers.queue_settling(pull, self.key.clone());
         Progress::Settled
     }
 
@@ -182,13 +182,13 @@ impl Merge {
 
 /// Counts a newly stored object as a hint, unless this node is a replica of `group`.
 pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &EncodedObject, cx: &mut Context<'_>) {
-    if cx.state.view.is_replica(group) {
+    if cx.state.members.view().is_replica(group) {
         return;
     }
     let before = match before {
         Some(LoadResult::Object { object, .. }) => object.bytes().len(),
         Some(LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable) | None => 0,
     };
-    cx.state.repair.hints.take(group, now.bytes().len().saturating_sub(before) as u64);
+    cx.state.repair.on_hint_stored(group, now.bytes().len().saturating_sub(before) as u64);
     cx.state.stats.hints_taken += 1;
 }

@@ -74,21 +74,21 @@ fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreStat
     }
     // Check the epoch before the keyspace: this node may not know a new keyspace yet, and an unknown keyspace would end
     // the watch.
-    if state.view.epoch < query.epoch {
+    if state.members.view().epoch < query.epoch {
         return Err(Refusal::EpochTooOld);
     }
-    if !state.view.access.allows(*principal, GuardedAction::Read(keyspace)) {
+    if !state.members.view().access.allows(*principal, GuardedAction::Read(keyspace)) {
         return Err(Refusal::UnknownKeyspace);
     }
     query.filter.iter().try_fold(false, |is_moving, key| {
-        let group = state.group(key).ok_or(Refusal::UnknownKeyspace)?;
-        if !state.owns(key.borrowed()) || !state.view.is_present(group) {
+        let group = state.members.group(key).ok_or(Refusal::UnknownKeyspace)?;
+        if !state.members.owns(key.borrowed()) || !state.members.view().is_present(group) {
             return Err(Refusal::EpochTooOld);
         }
         if state.repair.is_recovering(group, key.token()) {
             return Err(Refusal::Unreadable);
         }
-        let placement = state.view.placement(group);
+        let placement = state.members.view().placement(group);
         Ok(is_moving || placement.ring != placement.next)
     })
 }
@@ -179,7 +179,7 @@ fn reply(ticket: Ticket, cx: &mut Context<'_>) {
     } else {
         cx.state.stats.watch_notifications += notifications.len() as u64;
         ChangesOutcome::Reply(Box::new(ChangesReply {
-            epoch: cx.state.view.epoch,
+            epoch: cx.state.members.view().epoch,
             is_moving,
             position,
             notifications,

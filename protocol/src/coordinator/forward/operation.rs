@@ -47,17 +47,17 @@ impl Forward {
     /// to this node, or nowhere if no node is left. A node that is still becoming a replica in a ring change cannot
     /// coordinate, and a fallback node can only in a sloppy quorum.
     pub(super) fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
-        let replicas = cx.state.view.placement(self.plan.group).ring;
+        let replicas = cx.state.members.view().placement(self.plan.group).ring;
         while let Some(place) = cx.least_late(&self.plan, replicas.without(self.tried)) {
             if self.send_to(place, ticket, cx) {
                 return ForwardTarget::Peer;
             }
         }
-        for place in 0..self.plan.nodes(&cx.state.view).len() {
+        for place in 0..self.plan.nodes(cx.state.members.view()).len() {
             if self.tried.has(place) || self.plan.is_replica(place) || !self.plan.is_sloppy {
                 continue;
             }
-            if self.plan.nodes(&cx.state.view)[place] == cx.state.view.me {
+            if self.plan.nodes(cx.state.members.view())[place] == cx.state.members.view().me {
                 return ForwardTarget::Here;
             }
             if self.send_to(place, ticket, cx) {
@@ -73,7 +73,7 @@ impl Forward {
         let is_sent =
             cx.send(&self.plan, place, PeerMessage::Forward { ticket, request: Box::new(self.request.clone()) });
         if is_sent {
-            self.target = self.plan.nodes(&cx.state.view)[place];
+            self.target = self.plan.nodes(cx.state.members.view())[place];
         }
         is_sent
     }

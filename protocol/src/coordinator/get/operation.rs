@@ -77,7 +77,7 @@ impl Get {
     }
 
     /// True if a get of `key` that begins `now` can share this get's answer.
-    pub(crate) fn takes_along(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
+    pub(super) fn takes_along(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
         let is_in_time = self.begun == now || is_planted(Planted::ReadJoinsLate);
@@ -225,11 +225,11 @@ impl Get {
         cx.state.stats.read_mismatches += 1;
         self.plan.quorum.recount(self.whole);
         // Until this mismatch all answers agreed, so every full object received so far equals `self.object`.
-        let agreed = (0..self.plan.nodes(&cx.state.view).len()).filter(|place| self.whole.has(*place));
+        let agreed = (0..self.plan.nodes(cx.state.members.view()).len()).filter(|place| self.whole.has(*place));
         self.told = agreed.map(|place| (place, self.object.clone())).collect();
         for place in self.plan.quorum.replicas().places() {
-            let node = self.plan.nodes(&cx.state.view)[place];
-            if !cx.state.is_reachable(node, self.plan.group.vnode) {
+            let node = self.plan.nodes(cx.state.members.view())[place];
+            if !cx.state.members.is_reachable(node, self.plan.group.vnode) {
                 self.plan.quorum.record_failure(place);
             }
         }
@@ -316,16 +316,17 @@ impl Get {
         for (place, held) in told.iter().filter(|(place, held)| held != merged && self.plan.is_replica(*place)) {
             let key = self.key.clone();
             if self.plan.me.map(usize::from) == Some(*place) {
-                let finding = merged.clone().map(|object| Finding::Here { key, object });
-                cx.state.repair.findings.extend(finding);
+                if let Some(object) = merged.clone() {
+                    cx.state.repair.report_stale(Finding::Here { key, object });
+                }
                 continue;
             }
             let knows_all = told.iter().find(|(_, other)| other == merged);
             let knows_else = || told.iter().find(|(_, other)| other.is_some() && other != held);
             let Some((holder, _)) = knows_all.or_else(knows_else) else { continue };
-            let nodes = self.plan.nodes(&cx.state.view);
+            let nodes = self.plan.nodes(cx.state.members.view());
             let (behind, holder) = (nodes[*place], nodes[*holder]);
-            cx.state.repair.findings.push(Finding::There { key, behind, holder });
+            cx.state.repair.report_stale(Finding::There { key, behind, holder });
         }
     }
 

@@ -149,7 +149,7 @@ impl Put {
     /// replicas that are left behind could replace slow replicas, and at the latest at the write's deadline.
     pub(super) fn next_wake(&self, cx: &Context<'_>) -> Instant {
         let replicas = usize::from(self.plan.quorum.replicas().count());
-        let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(&cx.state.view).len();
+        let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(cx.state.members.view()).len();
         let soon = cx.now.instant + FALLBACK_AFTER;
         if may_fall_back || self.resend.has_withheld() { soon.min(self.plan.deadline) } else { self.plan.deadline }
     }

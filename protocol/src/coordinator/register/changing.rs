@@ -104,7 +104,7 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
             let Some(mut register) = take(ticket, operations) else { return };
             // A register's record remembers the outcomes of recent writes, to recognize retries. Treat outcomes from
             // before the tombstone expiry horizon as forgotten, because tombstone cleanup may have purged their record.
-            let forgotten = Ballot { epoch: cx.state.view.sweeps.horizon.epoch, ..Ballot::default() };
+            let forgotten = Ballot { epoch: cx.state.members.view().sweeps.horizon.epoch, ..Ballot::default() };
             register.stage =
                 RegisterStage::Preparing { ballot, record: RegisterRecord { forgotten, ..RegisterRecord::default() } };
             let all = register.plan.quorum.replicas();
@@ -139,7 +139,7 @@ pub(super) fn write(
         "invariant 1: {ballot:?} can propose a second record"
     );
     debug_assert!(
-        cx.state.view.sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
+        cx.state.members.view().sweeps.latest.time < ballot.dot.hlc || is_any_planted(),
         "invariant 3 of sweeps: {ballot:?} is not later than the latest sweep"
     );
     gather(&mut register, operations, cx);

@@ -73,7 +73,7 @@ pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFligh
 /// start.
 fn free(register: Box<Register>, cx: &mut Context<'_>) {
     if register.has_turn {
-        cx.state.registers.free.push(register.key);
+        cx.state.registers.queue_next_turn(register.key);
     }
 }
 

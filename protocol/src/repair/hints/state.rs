@@ -4,12 +4,13 @@ use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use crate::limits::HINT_VNODE_PART;
+use crate::membership::own_vnodes;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
 use crate::repair::messages::HintMark;
-use crate::ring::{ReplicaGroup, VNode, shard_of};
+use crate::ring::{ReplicaGroup, shard_of};
 use crate::view::ClusterView;
 use crate::wire::reply::Refusal;
 
@@ -156,14 +157,4 @@ impl Hints {
         }
         self.offer_at = Instant(0);
     }
-}
-
-/// The virtual nodes of this shard.
-pub(crate) fn own_vnodes(
-    view: &ClusterView,
-    own: ShardIndex,
-    shards: NonZeroU16,
-) -> impl Iterator<Item = VNode> + use<> {
-    let all = usize::from(own.0)..view.ring.bits().count();
-    all.step_by(usize::from(shards.get())).map(|vnode| VNode(vnode as u16))
 }

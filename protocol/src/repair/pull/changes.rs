@@ -41,7 +41,7 @@ pub(crate) fn on_changes(
         pull.give_up_cursor(cx);
         return go_on(ticket, operations, cx);
     };
-    if objects.iter().any(|keyed| cx.state.group(&keyed.key) != Some(pull.task.group)) {
+    if objects.iter().any(|keyed| cx.state.members.group(&keyed.key) != Some(pull.task.group)) {
         cx.effects.push(Effect::Disconnect { peer: from });
         return fail(ticket, operations, cx);
     }

@@ -43,7 +43,7 @@ pub(super) enum Step {
 
 /// The finest-level Merkle tree nodes that contain the damaged objects of `vnode`.
 pub(super) fn damaged_parts(vnode: VNode, cx: &Context<'_>) -> Vec<WantedNode> {
-    let place = |token| place_of(token, cx.state.view.ring.bits(), PART_LEVEL_MAX);
+    let place = |token| place_of(token, cx.state.members.view().ring.bits(), PART_LEVEL_MAX);
     let places: BTreeSet<u64> = cx.state.repair.wounds.single_tokens(vnode).map(place).collect();
     let wanted = |place| WantedNode { part: TreeNode::at(PART_LEVEL_MAX, place), objects: 1, names_own: false };
     places.into_iter().rev().map(wanted).collect()
@@ -59,7 +59,7 @@ impl Pull {
             self.stage = PullStage::FetchingChanges { first: ask.tokens.first };
             return Step::FetchChanges(ask);
         }
-        if let Some(tokens) = self.next_records(cx.state.view.ring.bits()) {
+        if let Some(tokens) = self.next_records(cx.state.members.view().ring.bits()) {
             self.stage = PullStage::FetchingRecords;
             return Step::FetchRecords(tokens);
         }

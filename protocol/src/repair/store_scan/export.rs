@@ -25,7 +25,7 @@ impl StoreScan {
             return false;
         }
         export.reserved = bytes_max;
-        let view = &cx.state.view;
+        let view = cx.state.members.view();
         let is_of_group =
             |name: &&String| view.place(name.as_bytes()).is_some_and(|(_, copies)| copies == self.group.copies);
         let keyspaces = view.keyspaces.iter().map(|keyspace| &keyspace.name).filter(is_of_group).cloned().collect();

@@ -6,12 +6,13 @@ use super::tail::{FeedTail, TailPosition};
 use super::timeline::{SavedTimeline, Timeline};
 use super::{FeedFilter, FeedStart};
 use crate::boot::Boot;
+use crate::causality::Hlc;
 use crate::limits::{FEED_PREFIX_LENGTHS_MAX, FEED_WAITING_BYTES_MAX, WATCH_REQUEST_OVERHEAD_BYTES};
 use crate::now::Instant;
 use crate::object::EncodedObject;
 use crate::ring::ObjectKey;
 use crate::slab::Slab;
-use crate::ticket::Ticket;
+use crate::ticket::{Lsn, Ticket};
 use crate::watch::watches::end_of_wait;
 use crate::watch::{ChangesRequest, state};
 
@@ -20,7 +21,7 @@ pub(super) type FeedRequest = ChangesRequest<Box<FeedFilter>>;
 /// A shard's state for feeds.
 #[derive(Debug)]
 pub(crate) struct Feeds {
-    pub(crate) timeline: Timeline,
+    pub(super) timeline: Timeline,
     pub(super) tail: FeedTail,
     /// The time until which writes are recorded for feeds. `None` means that recording is off.
     pub(super) active_until: Option<Instant>,
@@ -64,6 +65,16 @@ impl Feeds {
             scans: 0,
             lag: None,
         }
+    }
+
+    /// Records that the log is durable up to `upto` at the time `wall`.
+    #[inline]
+    pub(crate) fn on_durable(&mut self, wall: Hlc, upto: Lsn) {
+        self.timeline.advance(wall, upto);
+    }
+
+    pub(crate) fn save(&self) -> SavedTimeline {
+        self.timeline.save()
     }
 
     pub(crate) fn limit_tail(&mut self, writes: usize) {

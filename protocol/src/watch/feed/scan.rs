@@ -17,9 +17,9 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{FEED_OVERLAP, FEED_SCANS_MAX, SCAN_RANGES_MAX};
+use crate::membership::own_vnodes;
 use crate::planted::{Planted, is_planted};
 use crate::probe::{self, Probe};
-use crate::repair::hints::state::own_vnodes;
 use crate::ring::{ReplicaGroup, Token, TokenRange};
 use crate::ticket::Ticket;
 use crate::watch::state;
@@ -33,7 +33,7 @@ pub(super) fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let swept = cx.state.view.sweeps.swept.time;
+    let swept = cx.state.members.view().sweeps.swept.time;
     let is_swept = |floor| swept != Hlc(0) && floor < swept.plus(FEED_OVERLAP) && !is_planted(Planted::NoReset);
     if let FeedStart::After(resume) = request.query.filter.start
         && (is_swept(resume.floor) || serve::is_undone(resume.watermark.time, cx.state))
@@ -57,17 +57,17 @@ pub(super) fn begin(
     match method {
         Method::Names => cx.scan_keyspace(ticket, ranges, keyspace),
         Method::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: false, since }),
-        Method::Recent => cx.scan(ticket, ranges, cx.state.view.sweeps.horizon.time != Hlc(0)),
+        Method::Recent => cx.scan(ticket, ranges, cx.state.members.view().sweeps.horizon.time != Hlc(0)),
     }
 }
 
 /// Returns the next token ranges for a feed's scan, starting at the token `first`. Also returns the `Method` for
 /// reading them, which is the same for all. Returns `None` if nothing is left; the list is never empty.
 fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option<(Method, Vec<TokenRange>)> {
-    let (filter, view) = (&request.query.filter, &state.view);
+    let (filter, view) = (&request.query.filter, state.members.view());
     let (_, copies) = view.place(&filter.selection.keyspace)?;
     let (first, last) = (first.max(filter.selection.tokens.first), filter.selection.tokens.last);
-    let mut ranges = own_vnodes(view, state.index, state.shards).filter_map(|vnode| {
+    let mut ranges = own_vnodes(view, state.members.shard(), state.members.shards()).filter_map(|vnode| {
         let whole = view.ring.bits().tokens(vnode);
         let range = TokenRange { first: whole.first.max(first), last: whole.last.min(last) };
         if range.last < range.first || !view.is_present(ReplicaGroup { vnode, copies }) {
@@ -75,7 +75,7 @@ fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option
         }
         let FeedStart::After(resume) = filter.start else { return Some((Method::Names, range)) };
         match state.feeds.timeline.record_before(vnode, resume.watermark) {
-            Some(lsn) => state.repair.history.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
+            Some(lsn) => state.repair.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
             None => Some((Method::Recent, range)),
         }
     });
@@ -94,7 +94,7 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
         probe::reach(Probe::FeedScanRestarted);
         return serve::begin(request, operations, cx);
     }
-    if found.has_loss && cx.state.view.has_one_copy(&request.query.filter.selection.keyspace) {
+    if found.has_loss && cx.state.members.view().has_one_copy(&request.query.filter.selection.keyspace) {
         return serve::refuse(&request, Refusal::Unreadable, cx);
     }
     let mut page = Page::new(&request.query.filter);
@@ -117,7 +117,7 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
     match (method, &found.object) {
         (Method::Names, _) => (found.purge_at == Hlc(0) || cx.now.wall < found.purge_at).then_some(0),
         (Method::Recent, Some(object)) => {
-            (cx.state.view.sweeps.horizon.time < object.touched()).then(|| state::digest(object))
+            (cx.state.members.view().sweeps.horizon.time < object.touched()).then(|| state::digest(object))
         }
         (Method::Recent, None) | (Method::After(_), _) => Some(found.digest),
     }

@@ -28,9 +28,9 @@ use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::encoding::{Field, kinds, read_body};
 use crate::limits::{FEED_LAG_KEPT, FEED_REPLY_BYTES_MAX, FEED_WATERMARK_STALE_AFTER, WATCH_TAIL_KEPT};
+use crate::membership::own_vnodes;
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
-use crate::repair::hints::state::own_vnodes;
 use crate::ring::{ObjectKey, ReplicaGroup, VNode};
 use crate::ticket::Ticket;
 use crate::view::ClusterView;
@@ -95,7 +95,7 @@ pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Co
 /// Checks that this shard can serve the feed request. Returns `Ok(true)` if the keyspace has been dropped and created
 /// again since the feed's resume point, and `Ok(false)` otherwise.
 pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state: &CoreState) -> Result<bool, Refusal> {
-    let (view, filter) = (&state.view, &query.filter);
+    let (view, filter) = (state.members.view(), &query.filter);
     if state.is_stopping {
         return Err(Refusal::Stopping);
     }
@@ -106,12 +106,14 @@ pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state
     }
     let may_read = view.access.allows(*principal, GuardedAction::Read(&filter.selection.keyspace));
     let keyspace = view.keyspace(&filter.selection.keyspace).filter(|_| may_read).ok_or(Refusal::UnknownKeyspace)?;
-    if (query.epoch, filter.node, filter.shard, filter.shards) != (view.epoch, view.me, state.index.0, state.shards) {
+    if (query.epoch, filter.node, filter.shard, filter.shards)
+        != (view.epoch, view.me, state.members.shard().0, state.members.shards())
+    {
         return Err(Refusal::EpochTooOld);
     }
     let copies = view.place(&filter.selection.keyspace).map(|(_, copies)| copies).unwrap_or_default();
     let is_wounded = |vnode| state.repair.is_recovering_in(ReplicaGroup { vnode, copies });
-    if state.repair.wounds.vnodes().any(|vnode| is_wounded(vnode) && view.is_present(ReplicaGroup { vnode, copies })) {
+    if state.repair.wounded_vnodes().any(|vnode| is_wounded(vnode) && view.is_present(ReplicaGroup { vnode, copies })) {
         return Err(Refusal::Unreadable);
     }
     Ok(match filter.start {
@@ -152,7 +154,7 @@ pub(super) fn is_undone(watermark: Hlc, state: &CoreState) -> bool {
 }
 
 fn own_shard(state: &CoreState) -> PeerShard {
-    PeerShard { node: state.view.me, shard: state.index }
+    PeerShard { node: state.members.view().me, shard: state.members.shard() }
 }
 
 /// Replies to the waiting feed requests for which a matching key was just written. Called after each event that the
@@ -186,8 +188,12 @@ fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     state.feeds.timeline.advance(cx.now.wall, state.durability.durable());
-    state.feeds.timeline.adopt(before, &state.view, own_vnodes(&state.view, state.index, state.shards));
-    if !state.view.keeps_as(before) || state.view.has_regrouped(before) {
+    state.feeds.timeline.adopt(
+        before,
+        state.members.view(),
+        own_vnodes(state.members.view(), state.members.shard(), state.members.shards()),
+    );
+    if !state.members.view().keeps_as(before) || state.members.view().has_regrouped(before) {
         state.feeds.tail.reset();
     }
     restart_all(operations, cx);
@@ -196,7 +202,7 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
 /// Tells the change feeds that `vnodes` have received, or will receive, objects that bypass the log, as in a bulk
 /// import.
 pub(crate) fn filled(vnodes: &[VNode], operations: &mut InFlight, cx: &mut Context<'_>) {
-    let (feeds, view) = (&mut cx.state.feeds, &cx.state.view);
+    let (feeds, view) = (&mut cx.state.feeds, cx.state.members.view());
     feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
     feeds.timeline.fill(vnodes.iter().copied(), view.epoch);
     if view.copies().any(|copies| vnodes.iter().any(|vnode| view.is_present(ReplicaGroup { vnode: *vnode, copies }))) {
@@ -274,7 +280,7 @@ impl Page {
         progress: FeedProgress,
         cx: &mut Context<'_>,
     ) {
-        let (view, stats, mut bytes) = (&cx.state.view, &mut cx.state.stats, Vec::new());
+        let (view, stats, mut bytes) = (cx.state.members.view(), &mut cx.state.stats, Vec::new());
         position.append(&mut bytes);
         stats.watch_notifications += self.notifications.len() as u64;
         if let FeedStart::After(resume) = request.query.filter.start

@@ -1,0 +1,92 @@
+//! What a shard knows of the cluster: its own position, the current view, and the peers that it can reach.
+//!
+//! Operations only read this state. `ShardCore` changes it when a view or a link changes.
+
+use core::num::NonZeroU16;
+use std::sync::Arc;
+
+use crate::coordinator::reach::Reach;
+use crate::node::{NodeId, PeerShard, ShardIndex};
+use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, VNode, shard_of};
+use crate::view::{ClusterView, Keyspace};
+
+#[derive(Debug)]
+pub(crate) struct Membership {
+    shard: ShardIndex,
+    shards: NonZeroU16,
+    view: Arc<ClusterView>,
+    reach: Reach,
+}
+
+impl Membership {
+    pub(crate) fn new(shard: ShardIndex, shards: NonZeroU16, view: Arc<ClusterView>) -> Membership {
+        Membership { shard, shards, view, reach: Reach::default() }
+    }
+
+    /// Adopts `view`, and returns the previous one.
+    pub(crate) fn adopt(&mut self, view: Arc<ClusterView>) -> Arc<ClusterView> {
+        core::mem::replace(&mut self.view, view)
+    }
+
+    /// Records the state of the link to `peer`, whose node has `shards` shards. Returns false if the report is stale.
+    pub(crate) fn change_link(&mut self, peer: PeerShard, shards: NonZeroU16, is_up: bool) -> bool {
+        self.reach.change(peer, shards, is_up)
+    }
+
+    #[inline]
+    pub(crate) fn view(&self) -> &Arc<ClusterView> {
+        &self.view
+    }
+
+    #[inline]
+    pub(crate) fn reach(&self) -> &Reach {
+        &self.reach
+    }
+
+    /// The index of this shard within its node.
+    #[inline]
+    pub(crate) fn shard(&self) -> ShardIndex {
+        self.shard
+    }
+
+    /// The number of shards of this node.
+    #[inline]
+    pub(crate) fn shards(&self) -> NonZeroU16 {
+        self.shards
+    }
+
+    /// Does this shard own the key's virtual node within this node?
+    #[inline]
+    pub(crate) fn owns(&self, key: KeyRef<'_>) -> bool {
+        shard_of(self.view.ring.vnode(key.token()), self.shards) == self.shard
+    }
+
+    /// Returns the keyspace of `key` and its replica group: the keys with the same virtual node and replication factor.
+    /// Returns `None` if the keyspace does not exist.
+    #[inline]
+    pub(crate) fn place(&self, key: KeyRef<'_>) -> Option<(&Keyspace, ReplicaGroup)> {
+        let (keyspace, copies) = self.view.place(key.keyspace())?;
+        Some((keyspace, ReplicaGroup { vnode: self.view.ring.vnode(key.token()), copies }))
+    }
+
+    #[inline]
+    pub(crate) fn group(&self, key: &ObjectKey) -> Option<ReplicaGroup> {
+        self.place(key.borrowed()).map(|(_, group)| group)
+    }
+
+    /// Can the shard of `node` that owns `vnode` be reached?
+    #[inline]
+    pub(crate) fn is_reachable(&self, node: NodeId, vnode: VNode) -> bool {
+        node == self.view.me || self.reach.owner(node, vnode).is_some()
+    }
+}
+
+/// The virtual nodes of the shard `own`.
+pub(crate) fn own_vnodes(
+    view: &ClusterView,
+    own: ShardIndex,
+    shards: NonZeroU16,
+) -> impl Iterator<Item = VNode> + use<> {
+    let all = usize::from(own.0)..view.ring.bits().count();
+    all.step_by(usize::from(shards.get())).map(|vnode| VNode(vnode as u16))
+}

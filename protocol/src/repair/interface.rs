@@ -1,0 +1,190 @@
+//! What requests, watches and the shard's driver can report to repair, and ask of it.
+
+use core::num::NonZeroU16;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use super::behind_cause::BehindCause;
+use super::messages::RepairCursor;
+use super::read_repair::state::Finding;
+use super::scheduler::Tally;
+use super::state::RepairState;
+use crate::node::{NodeId, PeerShard};
+use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
+use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode};
+use crate::stats::Stats;
+use crate::ticket::{Lsn, Ticket};
+use crate::wire::reply::Refusal;
+
+/// Writes and hints.
+impl RepairState {
+    /// Prefetches into the CPU cache the fingerprints that writes to these tokens will update.
+    #[inline]
+    pub(crate) fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
+        self.fingerprints.prefetch(tokens);
+    }
+
+    /// Records that log record `lsn` writes or removes `key`.
+    #[inline]
+    pub(crate) fn on_write(&mut self, group: ReplicaGroup, key: &ObjectKey, lsn: Lsn) {
+        self.fingerprints.write(group, key.token());
+        self.wounds.replace(key);
+        self.history.write(group.vnode, lsn);
+    }
+
+    /// True if `vnode` may have been written after log record `lsn`.
+    #[inline]
+    pub(crate) fn has_changed(&self, vnode: VNode, lsn: Lsn) -> bool {
+        self.history.has_changed(vnode, lsn)
+    }
+
+    /// Checks that there is space for another hint of `bytes` bytes.
+    pub(crate) fn check_hint_space(&self, group: ReplicaGroup, bytes: usize) -> Result<(), Refusal> {
+        self.hints.check_room(group, bytes)
+    }
+
+    /// Accounts for a newly stored hint, which has grown its key's object by `grown` bytes.
+    pub(crate) fn on_hint_stored(&mut self, group: ReplicaGroup, grown: u64) {
+        self.hints.take(group, grown);
+    }
+}
+
+/// Signs that a replica lacks data.
+impl RepairState {
+    /// Queues a read repair, which starts at the end of the current event.
+    pub(crate) fn report_stale(&mut self, finding: Finding) {
+        self.findings.push(finding);
+    }
+
+    /// Queues the outcome of a merge for the pull that has fetched the object.
+    pub(crate) fn report_merged(&mut self, pull: Ticket, outcome: Result<(), Refusal>) {
+        self.merged.push((pull, outcome));
+    }
+
+    /// Schedules pulls of `group` from all other replicas, because this one has missed a write.
+    pub(crate) fn report_missed(&mut self, group: ReplicaGroup, now: Instant) {
+        self.rounds.missed_of_any(group, now);
+    }
+
+    /// Records that `peer` coordinates changes of a register of which it is not a replica.
+    pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
+        self.rounds.note_outside_coordinator(peer);
+    }
+
+    /// `shards` is the shard count of the peer's node.
+    pub(crate) fn on_link_down(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
+        self.rounds.lost(peer, shards, now);
+    }
+
+    /// `shards` is the shard count of the peer's node.
+    pub(crate) fn on_link_up(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
+        self.rounds.returned(peer, shards, now);
+        self.hints.returned(peer, shards);
+    }
+}
+
+/// Cursors.
+impl RepairState {
+    /// The record of `source` up to which this replica has merged everything of `group`.
+    #[inline]
+    pub(crate) fn cursor(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
+        self.rounds.cursor(group, source)
+    }
+
+    /// Discards a cursor that has proved wrong, and schedules a comparison of the whole group.
+    pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
+        self.rounds.distrust_cursor(group, source, now);
+    }
+
+    /// Advances the cursors of `group` ahead of the periodic pulls.
+    pub(crate) fn pull_early(&mut self, group: ReplicaGroup, now: Instant) {
+        self.rounds.pull_early(group, now);
+    }
+}
+
+/// Wounds.
+impl RepairState {
+    pub(crate) fn is_wounded(&self, vnode: VNode) -> bool {
+        self.wounds.touch(vnode)
+    }
+
+    /// The wounded virtual nodes, in ascending order.
+    pub(crate) fn wounded_vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
+        self.wounds.vnodes()
+    }
+
+    /// The ranges that may lack writes after their repair, because the source had lost data too.
+    pub(crate) fn uncertain_ranges(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
+        self.wounds.uncertain()
+    }
+
+    /// Sets the ranges in which the store has recorded a loss.
+    pub(crate) fn set_recorded_losses(&mut self, ranges: Vec<TokenRange>) {
+        self.wounds.recorded = ranges;
+    }
+}
+
+/// The rate of repair.
+impl RepairState {
+    pub(crate) fn set_load(&mut self, busy_percent: u8) {
+        self.rate_limiter.set_load(busy_percent);
+    }
+
+    /// Returns the bytes scanned and received since the last call.
+    pub(crate) fn take_device_bytes(&mut self) -> u64 {
+        self.rate_limiter.take_device_bytes()
+    }
+
+    pub(crate) fn pause(&mut self, pause: Duration, now: Instant) {
+        self.rate_limiter.pause_for_device(pause, now);
+    }
+}
+
+/// Progress.
+impl RepairState {
+    pub(crate) fn behind_cause(&self) -> BehindCause {
+        self.rounds.cause()
+    }
+
+    /// The number of replica groups that this shard must still pull before the next ring can take over.
+    pub(crate) fn incomplete_groups(&self) -> usize {
+        self.incomplete.count()
+    }
+
+    pub(crate) fn keyspaces_removed(&self) -> u64 {
+        self.dropped_keyspaces.removed
+    }
+
+    /// Makes the next sweep wait for these operations, which have begun in an earlier epoch.
+    pub(crate) fn await_before_sweep(&mut self, operations: impl Iterator<Item = Ticket>) {
+        self.begun_before = operations.collect();
+    }
+
+    /// True if nothing on this shard holds up the next sweep. `is_running` tells whether an operation is in progress.
+    pub(crate) fn is_settled(&self, is_running: impl Fn(Ticket) -> bool) -> bool {
+        self.is_whole()
+            && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
+            && self.dropped_keyspaces.are_gone()
+            && self.rounds.has_heard_all()
+            && !self.begun_before.iter().copied().any(is_running)
+    }
+
+    /// Returns `stats` with the current values of the gauges of repair.
+    pub(crate) fn with_gauges(&self, stats: Stats) -> Stats {
+        let Tally { pairs, behind, put_off, asked, cursors, .. } = self.rounds.tally();
+        Stats {
+            fingerprint_bytes: self.fingerprints.bytes() as u64,
+            fill_bytes_a_second: self.rate_limiter.fill_rate(),
+            hint_bytes: self.hints.bytes(),
+            hint_bytes_max: self.hints.bytes_max(),
+            vnodes_wounded: self.wounds.vnodes().len() as u64,
+            pairs: pairs as u64,
+            pairs_with_cursor: cursors as u64,
+            pairs_behind: behind as u64,
+            pairs_put_off: put_off as u64,
+            pairs_asked: asked as u64,
+            ..stats
+        }
+    }
+}
