@@ -20,7 +20,7 @@
 
 use std::collections::BTreeSet;
 
-use super::tail::Tail;
+use super::tail::{Tail, TailPosition};
 use super::watches::{KeysRequest, OpenRequest, RequestStage, bytes_of, end_of_wait};
 use super::{ChangesOutcome, ChangesReply, ChangesRequest};
 use crate::access::GuardedAction;
@@ -29,7 +29,7 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::LoadResult;
 use crate::limits::{WATCH_BYTES_MAX, WATCH_BYTES_NEW_MAX, WATCH_LOADS_MAX, WATCH_TAIL_KEPT};
-use crate::ring::ObjectKey;
+use crate::ring::{ObjectKey, Token};
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
@@ -59,7 +59,7 @@ pub(crate) fn begin(mut request: KeysRequest, operations: &mut InFlight, cx: &mu
     if left.is_empty() {
         return wait(request, is_moving, cx);
     }
-    let stage = RequestStage::Listing { left, position: watches.tail.position() };
+    let stage = RequestStage::Listing { left, position: watches.tail.end().to_bytes() };
     let ticket = watches.requests.insert(OpenRequest { request, is_moving, notifications: Vec::new(), stage });
     watches.load_queue.push_back(ticket);
     begin_loads(operations, cx);
@@ -95,8 +95,10 @@ fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreStat
 
 /// Finds which of the sorted `keys` were written after `position`, and returns their indexes. `tail` is the shard's
 /// buffer of recent writes. Returns `None` if the position is invalid.
-fn written_since(tail: &Tail, position: &[u8], keys: &[ObjectKey]) -> Option<Vec<usize>> {
-    let written = tail.since(position)?.filter_map(|token| keys.binary_search_by_key(&token, ObjectKey::token).ok());
+fn written_since(tail: &Tail<Token>, position: &[u8], keys: &[ObjectKey]) -> Option<Vec<usize>> {
+    let written = tail
+        .after(TailPosition::from_bytes(position)?)?
+        .filter_map(|token| keys.binary_search_by_key(token, ObjectKey::token).ok());
     Some(written.collect::<BTreeSet<usize>>().into_iter().collect())
 }
 
@@ -172,7 +174,7 @@ fn reply(ticket: Ticket, cx: &mut Context<'_>) {
     };
     let position = match stage {
         RequestStage::Listing { position, .. } => position,
-        RequestStage::Waiting { .. } => cx.state.watches.tail.position(),
+        RequestStage::Waiting { .. } => cx.state.watches.tail.end().to_bytes(),
     };
     let outcome = if cx.state.is_stopping {
         ChangesOutcome::Refused(Refusal::Stopping)

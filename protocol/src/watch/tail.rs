@@ -1,73 +1,135 @@
-//! The *tail*: a buffer of a shard's recent writes, which stores the token (hash) of each written key. It tells a watch
-//! which keys were written between one reply and the client's next request.
+//! The *tail*: a bounded buffer of a shard's recent writes. It tells a watch or a feed which keys were written between
+//! one reply and the client's next request, without reading the store.
 //!
-//! A position in the buffer consists of a generation number and a count of writes. The generation changes whenever
-//! stored objects may have changed without a recorded write. That invalidates all earlier positions.
+//! Watches and feeds have a tail each. A watch knows its keys, so it needs only their tokens. A feed needs the keys and
+//! their digests.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::limits::WATCH_TAIL_WRITES_MAX;
+use crate::encoding::fields;
+use crate::limits::{FEED_TAIL_BYTES_MAX, FEED_TAIL_ENTRY_BYTES, WATCH_TAIL_WRITES_MAX};
 use crate::planted::{Planted, is_planted};
-use crate::ring::Token;
+use crate::ring::{ObjectKey, Token};
 
 #[derive(Debug)]
-pub(super) struct Tail {
-    generation: u64,
-    /// The number of writes that have been evicted from `tokens` since this buffer was last reset.
-    dropped: u64,
-    tokens: VecDeque<Token>,
-    writes_max: usize,
+pub(super) struct Tail<W> {
+    /// The position just before the oldest entry in `writes`.
+    first: TailPosition,
+    writes: VecDeque<W>,
+    /// The sum of the costs of `writes`.
+    cost: usize,
+    cost_max: usize,
 }
 
-impl Tail {
-    /// Creates an empty buffer of recent writes. `salt` must differ between process starts, so that positions from
-    /// before a restart are invalid.
-    pub(super) fn new(salt: u64) -> Tail {
+/// A position in a tail. It is valid only while the tail has the same `generation`. The generation changes whenever
+/// stored objects may have changed without a recorded write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct TailPosition {
+    pub(super) generation: u64,
+    /// The number of writes before this position, counted from the last reset of the tail.
+    pub(super) writes: u64,
+}
+
+fields!(TailPosition: generation, writes);
+
+/// The entry that a tail keeps for one write.
+pub(super) trait TailEntry {
+    /// The limit for the costs of all entries of a tail.
+    const COST_MAX: usize;
+    /// No entry costs less than this.
+    const COST_MIN: usize;
+    /// The planted bugs that accept an evicted position, and one of another generation.
+    const GAP_IGNORED: Planted;
+    const GENERATION_IGNORED: Planted;
+
+    fn cost(&self) -> usize;
+}
+
+/// The entry for watches. The limit counts entries.
+impl TailEntry for Token {
+    const COST_MAX: usize = WATCH_TAIL_WRITES_MAX;
+    const COST_MIN: usize = 1;
+    const GAP_IGNORED: Planted = Planted::TailGapIgnored;
+    const GENERATION_IGNORED: Planted = Planted::TailOutlivesRestart;
+
+    fn cost(&self) -> usize {
+        1
+    }
+}
+
+/// The entry for feeds: a key and its digest. The limit counts bytes.
+impl TailEntry for (ObjectKey, u64) {
+    const COST_MAX: usize = FEED_TAIL_BYTES_MAX;
+    const COST_MIN: usize = FEED_TAIL_ENTRY_BYTES;
+    const GAP_IGNORED: Planted = Planted::FeedTailGapIgnored;
+    const GENERATION_IGNORED: Planted = Planted::FeedTailOutlivesRestart;
+
+    fn cost(&self) -> usize {
+        FEED_TAIL_ENTRY_BYTES + self.0.routed().len()
+    }
+}
+
+impl<W: TailEntry> Tail<W> {
+    /// Creates an empty tail. `salt` must differ between process starts, so that positions from before a restart are
+    /// invalid.
+    pub(super) fn new(salt: u64) -> Tail<W> {
         // Generations count up from this value, and must not repeat after a restart. Hash the salt, because the salts
         // of two process starts may be close together.
         let generation = xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes());
-        Tail { generation, dropped: 0, tokens: VecDeque::new(), writes_max: WATCH_TAIL_WRITES_MAX }
+        Tail { first: TailPosition { generation, writes: 0 }, writes: VecDeque::new(), cost: 0, cost_max: W::COST_MAX }
     }
 
     /// Keeps at most this many writes, but always the latest one.
     pub(super) fn limit(&mut self, writes: usize) {
-        self.writes_max = writes.clamp(1, self.writes_max);
+        self.cost_max = self.cost_max.min(writes.saturating_mul(W::COST_MIN));
     }
 
     /// Discards the buffered writes, frees their memory, and starts a new generation, which invalidates all earlier
     /// positions.
     pub(super) fn reset(&mut self) {
-        (self.generation, self.dropped, self.tokens) = (self.generation.wrapping_add(1), 0, VecDeque::new());
+        let first = TailPosition { generation: self.first.generation.wrapping_add(1), writes: 0 };
+        *self = Tail { first, writes: VecDeque::new(), cost: 0, cost_max: self.cost_max };
     }
 
-    pub(super) fn push(&mut self, token: Token) {
-        if self.writes_max <= self.tokens.len() {
-            self.tokens.pop_front();
-            self.dropped += 1;
+    pub(super) fn push(&mut self, write: W) {
+        self.cost += write.cost();
+        while self.cost_max < self.cost
+            && let Some(oldest) = self.writes.pop_front()
+        {
+            self.cost -= oldest.cost();
+            self.first.writes += 1;
         }
-        self.tokens.push_back(token);
+        self.writes.push_back(write);
     }
 
-    /// Returns the encoded position just after the latest write in this buffer of recent writes.
-    pub(super) fn position(&self) -> Bytes {
-        let writes = self.dropped + self.tokens.len() as u64;
-        [self.generation.to_le_bytes(), writes.to_le_bytes()].concat().into()
+    /// The position just after the latest write.
+    pub(super) fn end(&self) -> TailPosition {
+        TailPosition { writes: self.first.writes + self.writes.len() as u64, ..self.first }
     }
 
-    /// Returns the tokens of the keys written after `position`, or `None` if that position is invalid or has been
-    /// evicted from the buffer.
-    pub(super) fn since(&self, position: &[u8]) -> Option<impl Iterator<Item = Token>> {
-        let (generation, writes) = position.split_first_chunk()?;
-        let (generation, writes) = (u64::from_le_bytes(*generation), u64::from_le_bytes(writes.try_into().ok()?));
-        let skipped = match generation == self.generation {
-            true if writes < self.dropped && is_planted(Planted::TailGapIgnored) => 0,
-            true => usize::try_from(writes.checked_sub(self.dropped)?).ok()?,
-            false if is_planted(Planted::TailOutlivesRestart) => self.tokens.len(),
-            false => return None,
+    /// Returns the writes after `position`, or `None` if that position is invalid or has been evicted.
+    pub(super) fn after(&self, position: TailPosition) -> Option<impl Iterator<Item = &W>> {
+        let skipped = match position.generation == self.first.generation {
+            true if position.writes < self.first.writes && is_planted(W::GAP_IGNORED) => 0,
+            true => usize::try_from(position.writes.checked_sub(self.first.writes)?).ok()?,
+            false => is_planted(W::GENERATION_IGNORED).then_some(self.writes.len())?,
         };
-        (skipped <= self.tokens.len()).then(|| self.tokens.range(skipped..).copied())
+        (skipped <= self.writes.len()).then(|| self.writes.range(skipped..))
+    }
+}
+
+impl TailPosition {
+    /// The position as a watching client receives it.
+    pub(super) fn to_bytes(self) -> Bytes {
+        [self.generation.to_le_bytes(), self.writes.to_le_bytes()].concat().into()
+    }
+
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<TailPosition> {
+        let (generation, writes) = bytes.split_first_chunk()?;
+        let (generation, writes) = (u64::from_le_bytes(*generation), u64::from_le_bytes(writes.try_into().ok()?));
+        Some(TailPosition { generation, writes })
     }
 }
 
@@ -75,16 +137,16 @@ impl Tail {
 mod tests {
     use super::*;
 
-    fn since(tail: &Tail, position: &[u8]) -> Option<Vec<u128>> {
-        Some(tail.since(position)?.map(|token| token.0).collect())
+    fn since(tail: &Tail<Token>, position: &[u8]) -> Option<Vec<u128>> {
+        Some(tail.after(TailPosition::from_bytes(position)?)?.map(|token| token.0).collect())
     }
 
     #[test]
     fn a_position_is_valid_until_its_next_write_is_dropped() {
         let mut tail = Tail::new(1);
-        let start = tail.position();
+        let start = tail.end().to_bytes();
         tail.push(Token(7));
-        let second = tail.position();
+        let second = tail.end().to_bytes();
         assert_eq!((since(&tail, &start), since(&tail, &second)), (Some(vec![7]), Some(Vec::new())));
         (0..WATCH_TAIL_WRITES_MAX).for_each(|_| tail.push(Token(8)));
         assert_eq!((since(&tail, &start), since(&tail, &second)), (None, Some(vec![8; WATCH_TAIL_WRITES_MAX])));
@@ -93,11 +155,25 @@ mod tests {
     #[test]
     fn positions_of_other_generations_and_invented_ones_are_invalid() {
         let mut tail = Tail::new(1);
-        let old = tail.position();
+        let old = tail.end().to_bytes();
         tail.reset();
-        let ahead = [&tail.position()[..8], &u64::MAX.to_le_bytes()].concat();
-        for position in [&old[..], &Tail::new(2).position(), &ahead, b"", b"short", &[0; 17]] {
+        let ahead = TailPosition { writes: u64::MAX, ..tail.end() }.to_bytes();
+        for position in [&old[..], &Tail::<Token>::new(2).end().to_bytes(), &ahead, b"", b"short", &[0; 17]] {
             assert_eq!(since(&tail, position), None, "{position:?}");
         }
+    }
+
+    #[test]
+    fn the_tail_of_feeds_is_bounded_by_the_bytes_of_its_keys() {
+        let (mut tail, key) = (Tail::new(1), ObjectKey::new(b"default", &[7; 4000]).expect("a key"));
+        let start = tail.end();
+        tail.push((key.clone(), 1));
+        let second = tail.end();
+        let capacity = FEED_TAIL_BYTES_MAX / (FEED_TAIL_ENTRY_BYTES + key.routed().len());
+        (0..capacity).for_each(|_| tail.push((key.clone(), 2)));
+        let count = |tail: &Tail<(ObjectKey, u64)>, position| tail.after(position).map(Iterator::count);
+        assert_eq!([start, second].map(|position| count(&tail, position)), [None, Some(capacity)]);
+        tail.reset();
+        assert_eq!([start, tail.end()].map(|position| count(&tail, position)), [None, Some(0)]);
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Watches {
     pub(super) requests: Slab<OpenRequest>,
     /// The memory used by `requests` in bytes, as estimated by [`bytes_of`].
     pub(super) bytes: usize,
-    pub(super) tail: Tail,
+    pub(super) tail: Tail<Token>,
     /// The time until which writes are recorded for watches. `None` means that recording is off.
     pub(super) active_until: Option<Instant>,
     /// An index of the waiting requests by key: pairs of a key's token and a slot in `requests`.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::tail::{FeedTail, TailPosition};
 use super::timeline::{SavedTimeline, Timeline};
 use super::{FeedFilter, FeedStart};
 use crate::boot::Boot;
@@ -13,6 +12,7 @@ use crate::object::EncodedObject;
 use crate::ring::ObjectKey;
 use crate::slab::Slab;
 use crate::ticket::{Lsn, Ticket};
+use crate::watch::tail::{Tail, TailPosition};
 use crate::watch::watches::end_of_wait;
 use crate::watch::{ChangesRequest, state};
 
@@ -22,7 +22,7 @@ pub(super) type FeedRequest = ChangesRequest<Box<FeedFilter>>;
 #[derive(Debug)]
 pub(crate) struct Feeds {
     pub(super) timeline: Timeline,
-    pub(super) tail: FeedTail,
+    pub(super) tail: Tail<(ObjectKey, u64)>,
     /// The time until which writes are recorded for feeds. `None` means that recording is off.
     pub(super) active_until: Option<Instant>,
     pub(super) waiting: Slab<WaitingRequest>,
@@ -55,7 +55,7 @@ impl Feeds {
     pub(crate) fn new(boot: &Boot, saved: Option<(u64, SavedTimeline)>) -> Feeds {
         Feeds {
             timeline: Timeline::new(boot, saved),
-            tail: FeedTail::new(boot.salt),
+            tail: Tail::new(boot.salt),
             active_until: None,
             waiting: Slab::default(),
             bytes: 0,
@@ -107,7 +107,7 @@ impl Feeds {
             return self.tail.reset();
         }
         let position = self.tail.end();
-        self.tail.push(key, state::digest(object));
+        self.tail.push((key.copied(), state::digest(object)));
         for (length, slots) in self.prefixes.range(..=key.key().len()) {
             let hash = hash_of(key.keyspace(), &key.key()[..*length]);
             for (_, slot) in slots.range((hash, 0)..=(hash, u32::MAX)) {

@@ -45,7 +45,6 @@ mod follower;
 mod messages;
 pub(crate) mod scan;
 pub(crate) mod serve;
-mod tail;
 pub(crate) mod timeline;
 
 pub use cursor::{CursorError, FeedCursor};

@@ -19,7 +19,6 @@ use bytes::Bytes;
 use super::downtimes::{is_signed_by, signed};
 use super::feeds::FeedRequest;
 use super::scan::operation::ScanPosition;
-use super::tail::TailPosition;
 use super::{FeedFilter, FeedProgress, FeedStart, FeedStatus, scan};
 use crate::access::GuardedAction;
 use crate::causality::Hlc;
@@ -34,6 +33,7 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, ReplicaGroup, VNode};
 use crate::ticket::Ticket;
 use crate::view::ClusterView;
+use crate::watch::tail::TailPosition;
 use crate::watch::{ChangesOutcome, ChangesReply, ChangesRequest, Notification};
 use crate::wire::reply::Refusal;
 

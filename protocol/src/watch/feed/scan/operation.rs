@@ -5,7 +5,7 @@ use crate::encoding::fields;
 use crate::ring::Token;
 use crate::ticket::Lsn;
 use crate::watch::feed::feeds::FeedRequest;
-use crate::watch::feed::tail::TailPosition;
+use crate::watch::tail::TailPosition;
 
 /// The progress of a feed's scan of the store.
 #[derive(Clone, Copy, Debug)]
