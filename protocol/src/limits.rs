@@ -317,7 +317,7 @@ pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
 pub const LEAVES_READ_MAX: usize = 1024;
 /// Maximum memory that a shard uses for Merkle tree comparisons, in bytes. It covers the cached leaves and the leaves
 /// that running scans are computing.
-pub const COMPARISONS_BYTES_MAX: usize = FINGERPRINT_BYTES_MAX + (SURVEYS_MAX + PULLS_MAX) * LEAVES_READ_MAX * 96;
+pub const COMPARISONS_BYTES_MAX: usize = FINGERPRINT_BYTES_MAX + (PEER_SCANS_MAX + PULLS_MAX) * LEAVES_READ_MAX * 96;
 /// Maximum depth to which repair subdivides a virtual node's token range. Each level splits a range into eight. This
 /// depth is enough for 10^14 objects.
 pub const PART_LEVEL_MAX: u32 = 15;
@@ -325,11 +325,11 @@ pub const PART_LEVEL_MAX: u32 = 15;
 /// Running several lets one work while another waits for an answer.
 pub const PULLS_MAX: usize = 4;
 /// Maximum number of concurrent repair scans that a shard runs for its peers. Further requests get `Busy`.
-pub const SURVEYS_MAX: usize = 64;
+pub const PEER_SCANS_MAX: usize = 64;
 /// Maximum number of concurrent repair scans that a shard serves for one remote shard, so that no peer takes all
 /// capacity. It is twice the number of repair sessions that a peer runs at once, because scans for abandoned sessions
 /// may still be running.
-pub const SURVEYS_PEER_MAX: usize = 2 * PULLS_MAX;
+pub const SCANS_PER_PEER_MAX: usize = 2 * PULLS_MAX;
 /// Maximum total size of the objects that a shard buffers while serving its peers' repair requests, in bytes. It fits a
 /// few objects of the maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
 pub const SURVEYS_BYTES_MAX: usize = 4 * OBJECT_BYTES_MAX;

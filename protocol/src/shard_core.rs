@@ -102,14 +102,14 @@ impl ShardCore {
                 answers::scanned(ticket, page, operations, cx);
                 repair::proceed(operations, cx);
             }
-            Event::Wounded { ranges } => losses::found(&ranges, operations, cx),
+            Event::Wounded { ranges } => losses::on_loss(&ranges, operations, cx),
             Event::Exported { ticket, records, next } => store_scan::exported(ticket, (records, next), operations, cx),
             Event::Ingested { is_whole, imported } => {
                 repair::ingested(is_whole, imported, operations, cx);
                 watch::restart_all(operations, cx);
             }
             Event::Ordered { order } => order::execute(&order, operations, cx),
-            Event::Damaged { ranges, keys } => losses::met(&ranges, keys, operations, cx),
+            Event::Damaged { ranges, keys } => losses::on_damage(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);
                 cx.state.feeds.on_durable(now.wall, upto);
@@ -414,7 +414,7 @@ fn on_message(
     cx: &mut Context<'_>,
 ) {
     cx.state.clock_skew.on_clock(from.node, stamp.wall, cx.now);
-    if makes_sense(from, &message, cx) {
+    if is_valid(from, &message, cx) {
         cx.state.late.on_received(from, &message, cx.now.instant);
         cx.state.flow.windows.on_received(from, &message, cx.now.instant);
         deliver(from, stamp.epoch, (message, known), operations, cx);
@@ -423,17 +423,17 @@ fn on_message(
 
 /// Checks that a peer's message concerns this shard's virtual nodes and is within the protocol's limits. If not,
 /// disconnects the peer and returns false.
-fn makes_sense(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
+fn is_valid(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
     let state = &*cx.state;
     let is_ours = message.vnode(&state.members.view().ring).is_none_or(|vnode| {
         let exists = usize::from(vnode.0) < state.members.view().ring.bits().count();
         exists && shard_of(vnode, state.members.shards()) == state.members.shard()
     });
-    let makes_sense = is_ours && is_within_limits(message, state.members.view().ring.bits());
-    if !makes_sense {
+    let is_valid = is_ours && is_within_limits(message, state.members.view().ring.bits());
+    if !is_valid {
         cx.effects.push(Effect::Disconnect { peer: from });
     }
-    makes_sense
+    is_valid
 }
 
 /// True if a repair request is within the protocol's limits, which bound the memory of its answer.

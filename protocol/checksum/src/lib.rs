@@ -22,13 +22,13 @@ use core::arch::x86_64::{
     _mm_clmulepi64_si128, _mm_crc32_u8, _mm_crc32_u16, _mm_crc32_u32, _mm_crc32_u64, _mm_cvtsi128_si64, _mm_set_epi64x,
 };
 
-mod kept;
+mod cached;
 mod powers;
 
 #[cfg(target_arch = "x86_64")]
 use powers::{PRODUCT_EXTRA, power, powers_from_one};
 
-pub use kept::{KEPT_BYTES_MAX, KEPT_BYTES_MIN, joined};
+pub use cached::{KEPT_BYTES_MAX, KEPT_BYTES_MIN, joined};
 
 /// The longest input, in bytes, that is checksummed as a single stream. Longer input is faster as three interleaved
 /// streams.

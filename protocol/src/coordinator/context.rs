@@ -213,7 +213,7 @@ impl Context<'_> {
     /// so that replicas with different clocks store identical objects. Fails if the object has an expiry time and this
     /// node's clock is known to be wrong.
     #[inline]
-    pub(crate) fn at_present(&mut self, object: EncodedObject) -> Result<EncodedObject, Refusal> {
+    pub(crate) fn with_expiry_applied(&mut self, object: EncodedObject) -> Result<EncodedObject, Refusal> {
         match object.expires_at() {
             None => Ok(object),
             Some(_) if self.state.clock_skew.is_ours_off(self.now) => Err(Refusal::ClockSkew),

@@ -53,11 +53,11 @@ pub(crate) fn start(
     let (deadline, target) = (plan.deadline, cx.state.members.view().me);
     let forward = Forward { origin, request, plan, tried: ReplicaSet::NONE, target, begun: cx.now.instant };
     let ticket = operations.insert(Operation::Forward(forward), Some(deadline));
-    hand_on(ticket, Refusal::NotEnoughReplicas, operations, cx);
+    forward_to_next(ticket, Refusal::NotEnoughReplicas, operations, cx);
 }
 
 /// Forwards the write to the next node that can coordinate it. If there is none, refuses the write with `refusal`.
-fn hand_on(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
+fn forward_to_next(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Forward(forward)) = operations.get_mut(ticket) else { return };
     match forward.next(ticket, cx) {
         ForwardTarget::Peer => {}
@@ -114,8 +114,8 @@ pub(crate) fn answered(
         if forward.plan.epoch != cx.state.members.view().epoch {
             return start_over(ticket, operations, cx);
         }
-        if is_its_own_trouble(refusal) {
-            return hand_on(ticket, refusal, operations, cx);
+        if is_specific_to_node(refusal) {
+            return forward_to_next(ticket, refusal, operations, cx);
         }
     }
     cx.answer_after(forward.begun, Some(forward.begun), Requester::Client(forward.origin), reply);
@@ -123,7 +123,7 @@ pub(crate) fn answered(
 }
 
 /// True if the refusal is specific to the refusing node, so that another node may accept the write.
-fn is_its_own_trouble(refusal: Refusal) -> bool {
+fn is_specific_to_node(refusal: Refusal) -> bool {
     matches!(
         refusal,
         Refusal::ClockSkew

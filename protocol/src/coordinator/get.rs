@@ -42,7 +42,7 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         return cx.refuse(requester, Refusal::NotEnoughReplicas);
     }
     if let Some(Operation::Get(get)) = cx.state.sharing.latest(&key).and_then(|latest| operations.get_mut(latest))
-        && get.takes_along(&key, &plan, cx.now.instant)
+        && get.can_share_answer(&key, &plan, cx.now.instant)
         && get.requester.is_watcher() == requester.is_watcher()
     {
         cx.state.stats.reads_shared += 1;

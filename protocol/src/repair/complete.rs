@@ -34,14 +34,15 @@ impl RepairState {
     pub(super) fn begin_to_complete(&mut self, view: &ClusterView) {
         self.incomplete = Incomplete::default();
         if view.next.is_some() {
-            let changing: Vec<ReplicaGroup> = self.rounds.groups().filter(|group| view.is_to_change(*group)).collect();
+            let changing: Vec<ReplicaGroup> =
+                self.scheduler.groups().filter(|group| view.is_to_change(*group)).collect();
             self.incomplete.0 = changing.into_iter().filter(|group| !self.is_complete(view, *group)).collect();
         }
     }
 
     /// Rechecks whether this shard must still fetch data of `vnode` before a ring change can complete. Called after a
     /// repair or a data loss.
-    pub(super) fn look_whether_complete(&mut self, view: &ClusterView, vnode: VNode) {
+    pub(super) fn recheck_complete(&mut self, view: &ClusterView, vnode: VNode) {
         if view.next.is_none() {
             return;
         }
@@ -60,7 +61,7 @@ impl RepairState {
         let placement = view.placement(group);
         let is_present = |node| placement.place(node).is_some_and(|place| placement.ring.has(place));
         let own = is_present(view.me) && !self.wounds.touch(group.vnode);
-        let others = self.rounds.heard_whole(group).filter(|source| is_present(*source)).count();
+        let others = self.scheduler.heard_whole(group).filter(|source| is_present(*source)).count();
         usize::from(placement.ring.count()) / 2 < usize::from(own) + others
     }
 }

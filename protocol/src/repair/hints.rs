@@ -46,11 +46,11 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     // Retry deleting the hints that every replica has fetched. They are normally deleted right after the last fetch,
     // but that can fail.
     let held: Vec<ReplicaGroup> = cx.state.repair.hints.held.keys().copied().collect();
-    held.into_iter().for_each(|group| let_go(group, operations, cx));
+    held.into_iter().for_each(|group| remove_if_delivered(group, operations, cx));
 }
 
 /// Starts removing the hints stored for `group`, if every replica of the group has received them.
-fn let_go(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
+fn remove_if_delivered(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let Some(held) = state.repair.hints.held.get_mut(&group) else { return };
     if held.is_going || !held.is_handed_over(group, state.members.view()) {
@@ -100,7 +100,7 @@ pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &
         held.is_former_copy = false;
         groups.push(*group);
     }
-    groups.into_iter().for_each(|group| let_go(group, operations, cx));
+    groups.into_iter().for_each(|group| remove_if_delivered(group, operations, cx));
 }
 
 /// Records that the replica `from` has fetched the hints of `group` up to sequence number `mark`. Deletes the hints
@@ -121,7 +121,7 @@ pub(crate) fn handed_over(
     let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
     let known = held.handed.entry(from).or_default();
     *known = mark.taken.max(*known);
-    let_go(group, operations, cx);
+    remove_if_delivered(group, operations, cx);
 }
 
 /// Deletes the fully delivered hint for `key`. Returns false instead if a new hint has arrived for `group`, or the disk
@@ -140,7 +140,7 @@ pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>)
 }
 
 /// Handles the end of a store scan that counted hints, removed hints or removed a dropped keyspace.
-pub(super) fn surveyed(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
+pub(super) fn on_scan_ended(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
     let hints = &mut cx.state.repair.hints;
     match task {
         Task::Forget => {
@@ -152,7 +152,7 @@ pub(super) fn surveyed(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
             }
         }
         Task::Count => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
-        Task::RemoveDropped => cx.state.repair.dropped_keyspaces.surveyed(),
+        Task::RemoveDropped => cx.state.repair.dropped_keyspaces.on_scan_ended(),
         Task::Compare(_)
         | Task::Changes(_)
         | Task::RefuseCursor

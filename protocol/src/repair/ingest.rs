@@ -93,7 +93,7 @@ pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations
         repair.ingest.under_way = Some(write);
         return cx.effects.push(effect);
     }
-    write.tasks.into_iter().for_each(|task| repair.rounds.filled(task, is_whole, cx.now.instant));
+    write.tasks.into_iter().for_each(|task| repair.scheduler.filled(task, is_whole, cx.now.instant));
     if write.is_drop {
         cx.state.stats.vnodes_dropped += if is_whole { write.vnodes.len() as u64 } else { 0 };
         hints::dropped(&write.vnodes, operations, cx);

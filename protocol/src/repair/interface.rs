@@ -64,22 +64,22 @@ impl RepairState {
 
     /// Schedules pulls of `group` from all other replicas, because this one has missed a write.
     pub(crate) fn report_missed(&mut self, group: ReplicaGroup, now: Instant) {
-        self.rounds.missed_of_any(group, now);
+        self.scheduler.missed_of_any(group, now);
     }
 
     /// Records that `peer` coordinates changes of a register of which it is not a replica.
     pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
-        self.rounds.note_outside_coordinator(peer);
+        self.scheduler.note_outside_coordinator(peer);
     }
 
     /// `shards` is the shard count of the peer's node.
     pub(crate) fn on_link_down(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
-        self.rounds.lost(peer, shards, now);
+        self.scheduler.lost(peer, shards, now);
     }
 
     /// `shards` is the shard count of the peer's node.
     pub(crate) fn on_link_up(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
-        self.rounds.returned(peer, shards, now);
+        self.scheduler.returned(peer, shards, now);
         self.hints.returned(peer, shards);
     }
 }
@@ -89,17 +89,17 @@ impl RepairState {
     /// The record of `source` up to which this replica has merged everything of `group`.
     #[inline]
     pub(crate) fn cursor(&self, group: ReplicaGroup, source: NodeId) -> Option<RepairCursor> {
-        self.rounds.cursor(group, source)
+        self.scheduler.cursor(group, source)
     }
 
     /// Discards a cursor that has proved wrong, and schedules a comparison of the whole group.
     pub(crate) fn distrust_cursor(&mut self, group: ReplicaGroup, source: NodeId, now: Instant) {
-        self.rounds.distrust_cursor(group, source, now);
+        self.scheduler.distrust_cursor(group, source, now);
     }
 
     /// Advances the cursors of `group` ahead of the periodic pulls.
     pub(crate) fn pull_early(&mut self, group: ReplicaGroup, now: Instant) {
-        self.rounds.pull_early(group, now);
+        self.scheduler.pull_early(group, now);
     }
 }
 
@@ -144,7 +144,7 @@ impl RepairState {
 /// Progress.
 impl RepairState {
     pub(crate) fn behind_cause(&self) -> BehindCause {
-        self.rounds.cause()
+        self.scheduler.cause()
     }
 
     /// The number of replica groups that this shard must still pull before the next ring can take over.
@@ -166,13 +166,13 @@ impl RepairState {
         self.is_whole()
             && (self.hints.is_empty() || is_planted(Planted::HintsHoldUpNoSweep))
             && self.dropped_keyspaces.are_gone()
-            && self.rounds.has_heard_all()
+            && self.scheduler.has_heard_all()
             && !self.begun_before.iter().copied().any(is_running)
     }
 
     /// Returns `stats` with the current values of the gauges of repair.
     pub(crate) fn with_gauges(&self, stats: Stats) -> Stats {
-        let Tally { pairs, behind, put_off, asked, cursors, .. } = self.rounds.tally();
+        let Tally { pairs, behind, put_off, asked, cursors, .. } = self.scheduler.tally();
         Stats {
             fingerprint_bytes: self.fingerprints.bytes() as u64,
             fill_bytes_a_second: self.rate_limiter.fill_rate(),

@@ -63,7 +63,7 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::count_once(operations, cx);
     dropped_keyspaces::remove_once(operations, cx);
     while cx.state.repair.may_pull() && !cx.state.is_stopping {
-        let Some(task) = cx.state.repair.rounds.next(cx.now.instant) else { break };
+        let Some(task) = cx.state.repair.scheduler.next(cx.now.instant) else { break };
         pull::begin(task, operations, cx);
     }
     hints::drop_former_copies(cx);
@@ -86,7 +86,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Returns the time at which repair next has work to do. [`proceed`] must be called by then.
 pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
-    let pulls = if repair.may_pull() { repair.rounds.next_at() } else { None };
+    let pulls = if repair.may_pull() { repair.scheduler.next_at() } else { None };
     let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
     let later = [repair.ingest.next_at(), repair.hints.next_offer(), drop];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
@@ -97,16 +97,16 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     if cx.state.members.view().sweeps != before.sweeps {
         cx.state.stats.sweeps += 1;
         end_all(operations, cx, |_| true);
-        cx.state.repair.rounds.compare_anew(cx.now.instant);
+        cx.state.repair.scheduler.compare_anew(cx.now.instant);
     }
     let state = &mut *cx.state;
     state.repair.dropped_keyspaces.adopt(before, state.members.view());
-    let was_told_early = state.repair.repairs.take_early(state.members.view().epoch);
+    let was_told_early = state.repair.read_repairs.take_early(state.members.view().epoch);
     if state.members.view().has_regrouped(before) {
         state.repair.fingerprints.forget_all();
     } else if state.members.view().keeps_as(before) {
         if was_told_early {
-            state.repair.rounds.missed_something(cx.now.instant);
+            state.repair.scheduler.missed_something(cx.now.instant);
         }
         return;
     }
@@ -117,10 +117,10 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     cx.state.repair.ingest.forget();
     let state = &mut *cx.state;
     state.repair.hints.adopt(before, state.members.view(), state.members.shard(), state.members.shards());
-    state.repair.rounds.adopt(state.members.view(), state.members.shard(), state.members.shards(), cx.now.instant);
+    state.repair.scheduler.adopt(state.members.view(), state.members.shard(), state.members.shards(), cx.now.instant);
     let repair = &mut state.repair;
     repair.draw_lineages(before, state.members.view());
-    repair.wounds.keep(|vnode| repair.rounds.owe(vnode, cx.now.instant));
+    repair.wounds.keep(|vnode| repair.scheduler.owe(vnode, cx.now.instant));
     repair.begin_to_complete(state.members.view());
     wounds::conclude(cx);
 }

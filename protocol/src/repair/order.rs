@@ -9,11 +9,11 @@ use super::{RepairCommand, wounds};
 pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
     match order {
         RepairCommand::Compare { copies, source } => {
-            cx.state.repair.rounds.ask(*copies, *source, cx.now.instant);
+            cx.state.repair.scheduler.ask(*copies, *source, cx.now.instant);
             super::proceed(operations, cx);
         }
-        RepairCommand::StopComparing => cx.state.repair.rounds.stop_asked(),
         RepairCommand::SetRates { repair, fill } => cx.state.repair.rate_limiter.set_rates([*repair, *fill]),
+        RepairCommand::StopComparing => cx.state.repair.scheduler.stop_asked(),
         RepairCommand::AcceptLoss { vnodes } => vnodes.iter().for_each(|vnode| wounds::accept(*vnode, cx)),
     }
 }

@@ -48,12 +48,12 @@ pub(crate) fn deliver(
             // Ignore a hint offer from another replica of the group. Its objects are regular copies, not hints.
             let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
             if view.has(group) && view.is_replica(group) && is_hint {
-                cx.state.repair.rounds.offered(group, peer.node);
+                cx.state.repair.scheduler.offered(group, peer.node);
             }
         }
         PeerMessage::Missed => {
             let shards = cx.state.members.reach().shards(peer.node);
-            shards.into_iter().for_each(|shards| cx.state.repair.rounds.missed_from(peer, shards, cx.now.instant));
+            shards.into_iter().for_each(|shards| cx.state.repair.scheduler.missed_from(peer, shards, cx.now.instant));
         }
         // Accept a replica's acknowledgement of hints only from the current topology epoch. In another epoch, the group
         // may have different replicas.

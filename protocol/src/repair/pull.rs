@@ -45,7 +45,7 @@ use requests::Step;
 
 pub(crate) use changes::on_changes;
 pub(crate) use comparison::compared;
-pub(super) use comparison::surveyed;
+pub(super) use comparison::on_scan_ended;
 pub(crate) use merging::{merged, on_objects};
 pub(crate) use records::on_records;
 
@@ -73,7 +73,7 @@ impl SourceState {
 /// Starts a repair pull, or postpones it if the replica to pull from is unreachable.
 pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(source) = cx.state.members.reach().owner(task.source, task.group.vnode) else {
-        let was_asked = cx.state.repair.rounds.put_off(task);
+        let was_asked = cx.state.repair.scheduler.put_off(task);
         cx.state.stats.comparisons_missed += u64::from(was_asked);
         return;
     };
@@ -168,23 +168,23 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     repair.pulls -= 1;
     cx.state.stats.pulls_done[task.urgency as usize] += 1;
     if task.urgency == Urgency::Hints {
-        repair.rounds.hints_ended(task, true, cx.now.instant);
+        repair.scheduler.hints_ended(task, true, cx.now.instant);
         return cx.send_back(source, PeerMessage::HintsTaken { group: task.group, mark: hints });
     }
-    let was_non_voting = repair.rounds.is_mute();
-    repair.rounds.ended(task, true, cx.now.instant);
-    repair.rounds.set_position(task.group, task.source, pull.reached());
+    let was_non_voting = repair.scheduler.is_mute();
+    repair.scheduler.ended(task, true, cx.now.instant);
+    repair.scheduler.set_position(task.group, task.source, pull.reached());
     cx.state.stats.pulls_by_cursor += u64::from(is_caught_up);
-    if repair.rounds.has_all_cursors(task.group) {
+    if repair.scheduler.has_all_cursors(task.group) {
         repair.fingerprints.release(task.group, cx.now.instant);
     }
-    repair.rounds.came(task, is_whole || is_planted(Planted::WoundedSourceCounts), cx.now.instant);
+    repair.scheduler.came(task, is_whole || is_planted(Planted::WoundedSourceCounts), cx.now.instant);
     repair.wounds.on_pulled(task.group.vnode, is_whole, has_objects);
     wounds::pulled(task.group.vnode, was_non_voting, cx);
     let repair = &mut cx.state.repair;
-    repair.look_whether_complete(cx.state.members.view(), task.group.vnode);
+    repair.recheck_complete(cx.state.members.view(), task.group.vnode);
     if !is_whole && repair.incomplete.has(task.group) {
-        repair.rounds.pull_again(task, cx.now.instant);
+        repair.scheduler.pull_again(task, cx.now.instant);
     }
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         | PullStage::FetchingChanges { .. }
         | PullStage::FetchingRecords => {
             let pause = pull.patience().min(SILENT_SOURCE_PAUSE_MAX);
-            cx.state.repair.rounds.spare(pull.task.source, cx.now.instant + pause);
+            cx.state.repair.scheduler.spare(pull.task.source, cx.now.instant + pause);
         }
         PullStage::Comparing { .. }
         | PullStage::Naming
@@ -244,6 +244,6 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
     cx.state.stats.pulls_failed += 1;
     // Pause before the retry if the disk is full, because no pull can succeed until there is space.
     let pause = if pull.refusal == Some(Refusal::DiskFull) { FULL_DISK_PAUSE } else { Duration::ZERO };
-    cx.state.repair.rounds.ended(pull.task, false, cx.now.instant + pause);
-    cx.state.repair.rounds.came(pull.task, false, cx.now.instant + pause);
+    cx.state.repair.scheduler.ended(pull.task, false, cx.now.instant + pause);
+    cx.state.repair.scheduler.came(pull.task, false, cx.now.instant + pause);
 }

@@ -49,7 +49,7 @@ pub(crate) fn on_stale(
     if !state.members.group(&key).is_some_and(|group| state.members.view().is_replica(group)) {
         state.stats.read_repairs_dropped += 1;
         if state.members.view().epoch < epoch {
-            state.repair.repairs.note_early(epoch);
+            state.repair.read_repairs.note_early(epoch);
         }
         return;
     }
@@ -58,7 +58,7 @@ pub(crate) fn on_stale(
 
 fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
-    let repairs = &mut state.repair.repairs.under_way;
+    let repairs = &mut state.repair.read_repairs.under_way;
     if let Some(again) = repairs.get_mut(&key.token()) {
         // The fetch in progress may return a version older than the one just reported, so fetch the key again
         // afterwards.

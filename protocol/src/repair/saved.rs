@@ -48,7 +48,7 @@ impl RepairState {
     /// record which objects have been merged. All those objects must be in the local log at or before position
     /// `durable`.
     pub(crate) fn save(&self, epoch: u64, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
-        let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
+        let mut vnodes: Vec<VNode> = self.scheduler.groups().map(|group| group.vnode).collect();
         vnodes.dedup();
         let lineages = vnodes.into_iter().take(SAVED_PAIRS_MAX).map(|vnode| (vnode, self.history.lineage(vnode)));
         let pair = |(group, source, position): (ReplicaGroup, NodeId, PullPosition)| SavedPair {
@@ -62,7 +62,7 @@ impl RepairState {
             epoch,
             runs: self.history.runs(durable),
             lineages: lineages.collect(),
-            pairs: self.rounds.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
+            pairs: self.scheduler.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
             timeline,
         };
         let mut bytes = Vec::new();
@@ -80,7 +80,7 @@ impl RepairState {
         let Some(saved) = read_body(Bytes::clone(&boot.cursors), "cursors").ok().filter(is_valid) else { return };
         self.history.resume(saved.runs, saved.lineages.into_iter());
         for SavedPair { group, source, cursor, own } in saved.pairs {
-            self.rounds.set_position(group, source, Some(PullPosition { cursor, own }));
+            self.scheduler.set_position(group, source, Some(PullPosition { cursor, own }));
         }
     }
 }

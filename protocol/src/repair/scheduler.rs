@@ -431,8 +431,8 @@ impl RepairScheduler {
     pub(super) fn stop_asked(&mut self) {
         for place in 0..self.pairs.len() {
             let queued = self.change(place, |pair| {
-                let is_in_vain = core::mem::take(&mut pair.is_asked) && pair.is_pulled;
-                if is_in_vain { pair.queued.take() } else { None }
+                let is_abandoned = core::mem::take(&mut pair.is_asked) && pair.is_pulled;
+                if is_abandoned { pair.queued.take() } else { None }
             });
             if let Some((urgency, at)) = queued {
                 self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));

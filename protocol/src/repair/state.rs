@@ -9,9 +9,9 @@ use super::history::History;
 use super::ingest::state::Ingest;
 use super::messages::RepairCursor;
 use super::rate_limiter::RepairRateLimiter;
-use super::read_repair::state::{Finding, Repairs};
+use super::read_repair::state::{Finding, ReadRepairs};
 use super::scheduler::RepairScheduler;
-use super::store_scan::peer_scan::PeerSurvey;
+use super::store_scan::peer_scan::PeerScan;
 use super::wounds::state::{Wounded, Wounds};
 use crate::boot::Boot;
 use crate::limits::{PULLS_MAX, REGISTER_TRY_MAX};
@@ -28,10 +28,10 @@ use crate::wire::reply::Refusal;
 pub(crate) struct RepairState {
     pub(super) fingerprints: Fingerprints,
     pub(super) history: History,
-    pub(super) rounds: RepairScheduler,
+    pub(super) scheduler: RepairScheduler,
     pub(super) wounds: Wounds,
     pub(super) hints: Hints,
-    pub(super) repairs: Repairs,
+    pub(super) read_repairs: ReadRepairs,
     pub(super) ingest: Ingest,
     pub(super) incomplete: Incomplete,
     pub(super) dropped_keyspaces: DroppedKeyspaces,
@@ -46,7 +46,7 @@ pub(crate) struct RepairState {
     /// The number of repair pulls (fetches of missing objects from another replica) in progress.
     pub(super) pulls: usize,
     /// The store scans that this shard is running for its peers' repair requests.
-    pub(super) surveys: Vec<PeerSurvey>,
+    pub(super) peer_scans: Vec<PeerScan>,
     pub(super) rate_limiter: RepairRateLimiter,
 }
 
@@ -57,10 +57,10 @@ impl RepairState {
         let mut repair = RepairState {
             fingerprints: Fingerprints::new(view.ring.bits(), *shard, *shards),
             history: History::new(boot),
-            rounds: RepairScheduler::default(),
+            scheduler: RepairScheduler::default(),
             wounds: Wounds::default(),
             hints: Hints::new(*salt, limits.hint_bytes_max),
-            repairs: Repairs::default(),
+            read_repairs: ReadRepairs::default(),
             ingest: Ingest::default(),
             incomplete: Incomplete::default(),
             dropped_keyspaces: DroppedKeyspaces::new(view),
@@ -68,10 +68,10 @@ impl RepairState {
             begun_before: Vec::new(),
             findings: Vec::new(),
             pulls: 0,
-            surveys: Vec::new(),
+            peer_scans: Vec::new(),
             rate_limiter: RepairRateLimiter::new(limits),
         };
-        repair.rounds.adopt(view, *shard, *shards, Instant(0));
+        repair.scheduler.adopt(view, *shard, *shards, Instant(0));
         repair.resume(boot);
         repair.wound(view, wounded, Instant(0));
         for range in non_voting {
@@ -98,7 +98,7 @@ impl RepairState {
     /// Voting resumes after a repair that starts at least [`REGISTER_TRY_MAX`] from now. No proposer relies on a
     /// promise for longer than that. The repair therefore sees every value that was agreed using a forgotten promise.
     fn mute(&mut self, vnode: VNode, now: Instant) {
-        self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
+        self.scheduler.mute(vnode, now + REGISTER_TRY_MAX);
     }
 
     /// Marks `ranges` as wounded, meaning that this replica may have lost data in them. It does not serve these ranges
@@ -111,10 +111,10 @@ impl RepairState {
                 let whole = bits.tokens(vnode);
                 let part = TokenRange { first: whole.first.max(range.first), last: whole.last.min(range.last) };
                 self.fingerprints.forget(vnode, part);
-                if self.rounds.owe(vnode, now) {
+                if self.scheduler.owe(vnode, now) {
                     self.history.draw_lineage(vnode);
                     self.wounds.add(vnode, part);
-                    self.look_whether_complete(view, vnode);
+                    self.recheck_complete(view, vnode);
                     if has_registers {
                         self.mute(vnode, now);
                     }
@@ -132,7 +132,7 @@ impl RepairState {
         let regrouped = view.regrouped(before);
         let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);
         let is_new = |group| !view.is_present(group) || !before.is_present(group);
-        for group in self.rounds.groups().filter(|group| is_joined(*group) || is_new(*group)) {
+        for group in self.scheduler.groups().filter(|group| is_joined(*group) || is_new(*group)) {
             self.history.draw_lineage(group.vnode);
         }
     }
@@ -146,7 +146,7 @@ impl RepairState {
     /// Returns the wounded vnodes (those with lost data), each with the replicas from which it must still be pulled.
     pub(crate) fn wounded(&self) -> impl Iterator<Item = Wounded> {
         self.wounds.vnodes().map(|vnode| {
-            let mut waits_for: Vec<NodeId> = self.rounds.owing(vnode).collect();
+            let mut waits_for: Vec<NodeId> = self.scheduler.owing(vnode).collect();
             // Remove duplicates, because a source replica is listed once for each replica group of the vnode.
             waits_for.sort_unstable();
             waits_for.dedup();
@@ -156,7 +156,7 @@ impl RepairState {
 
     /// True if this replica has no wounds (ranges with lost data) and votes on all its registers.
     pub(crate) fn is_whole(&self) -> bool {
-        self.wounds.is_whole() && !self.rounds.is_mute()
+        self.wounds.is_whole() && !self.scheduler.is_mute()
     }
 
     /// True if other replicas may conclude from a pull of `group` that they have all that this replica ever stored.
@@ -174,12 +174,12 @@ impl RepairState {
 
     /// True if this replica has suspended voting on some of its registers until they are repaired.
     pub(crate) fn is_non_voting(&self) -> bool {
-        self.rounds.is_mute()
+        self.scheduler.is_mute()
     }
 
     /// True if this replica may vote in Paxos rounds for the key at `token`.
     pub(crate) fn votes(&self, group: ReplicaGroup, token: Token) -> bool {
-        !self.is_recovering(group, token) && self.rounds.votes(group.vnode)
+        !self.is_recovering(group, token) && self.scheduler.votes(group.vnode)
     }
 
     /// True if this replica must not serve some keys of the group, because it has lost data there that repair has not

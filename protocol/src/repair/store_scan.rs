@@ -24,7 +24,7 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    OBJECTS_ANSWER_BYTES, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
+    OBJECTS_ANSWER_BYTES, PEER_SCANS_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SCANS_PER_PEER_MAX, SURVEYS_BYTES_MAX,
 };
 use crate::membership::own_vnodes;
 use crate::object::KeyedObject;
@@ -36,7 +36,7 @@ use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 use operation::{RecordExport, ScanRequester, StoreScan, Task};
-use peer_scan::PeerSurvey;
+use peer_scan::PeerScan;
 
 pub(crate) use export::exported;
 
@@ -86,14 +86,14 @@ fn admit(
     }
     // A repeated request means that the peer has given up on the first one, so cancel the earlier scan. The Merkle tree
     // hashes that it computed stay cached.
-    let surveys = &mut cx.state.repair.surveys;
+    let peer_scans = &mut cx.state.repair.peer_scans;
     if let Some(place) =
-        surveys.iter().position(|store_scan| (store_scan.peer, store_scan.group) == (question.peer, group))
+        peer_scans.iter().position(|store_scan| (store_scan.peer, store_scan.group) == (question.peer, group))
     {
-        operations.remove(surveys.swap_remove(place).ticket);
+        operations.remove(peer_scans.swap_remove(place).ticket);
     }
-    let of_peer = surveys.iter().filter(|store_scan| store_scan.peer == question.peer).count();
-    let has_room = surveys.len() < SURVEYS_MAX && of_peer < SURVEYS_PEER_MAX && operations.has_room();
+    let of_peer = peer_scans.iter().filter(|store_scan| store_scan.peer == question.peer).count();
+    let has_room = peer_scans.len() < PEER_SCANS_MAX && of_peer < SCANS_PER_PEER_MAX && operations.has_room();
     if !has_room {
         probe::reach(Probe::TooManyPeerScans);
         return Err(Refusal::Busy);
@@ -140,7 +140,7 @@ pub(crate) fn begin(
     store_scan.plan(cx);
     let ticket = operations.insert(Operation::StoreScan(Box::new(store_scan)), None);
     if let ScanRequester::Peer(question) = requester {
-        cx.state.repair.surveys.push(PeerSurvey { peer: question.peer, group, ticket, bytes: 0 });
+        cx.state.repair.peer_scans.push(PeerScan { peer: question.peer, group, ticket, bytes: 0 });
     }
     go_on(ticket, operations, cx);
 }
@@ -168,7 +168,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
 
 /// Continues a scan: requests the next page from the store, or answers the requester if nothing is left to read.
 pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if is_in_vain(ticket, operations) {
+    if is_abandoned(ticket, operations) {
         operations.remove(ticket);
         return;
     }
@@ -204,7 +204,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
 
 /// True if this scan is useless, because the repair session that requested it has failed. The Merkle tree hashes
 /// computed so far stay cached for the retry.
-fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
+fn is_abandoned(ticket: Ticket, operations: &mut InFlight) -> bool {
     match operations.get_mut(ticket) {
         Some(Operation::StoreScan(store_scan)) => match store_scan.requester {
             ScanRequester::Pull(pull) => operations.get_mut(pull).is_none(),
@@ -221,10 +221,10 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
     let refusal = store_scan.why_outdated(cx);
     let StoreScan { requester, group, task, source_state, .. } = *store_scan;
     match requester {
-        ScanRequester::Pull(pull) => pull::surveyed(pull, task, operations, cx),
-        ScanRequester::Own => hints::surveyed(group, &task, cx),
+        ScanRequester::Pull(pull) => pull::on_scan_ended(pull, task, operations, cx),
+        ScanRequester::Own => hints::on_scan_ended(group, &task, cx),
         ScanRequester::Peer(question) => {
-            cx.state.repair.surveys.retain(|store_scan| store_scan.ticket != ticket);
+            cx.state.repair.peer_scans.retain(|store_scan| store_scan.ticket != ticket);
             let PeerRequest { peer, ticket, .. } = question;
             if let Some(refusal) = refusal {
                 let is_of_epoch = refusal == Refusal::EpochTooOld;
@@ -234,7 +234,7 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
             let answer = match task {
                 Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
                 Task::Changes(scan) => {
-                    let (first, is_behind) = (scan.tokens.first, cx.state.repair.rounds.is_behind(group, peer.node));
+                    let (first, is_behind) = (scan.tokens.first, cx.state.repair.scheduler.is_behind(group, peer.node));
                     let (objects, next) = scan.into_objects();
                     let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects }));
                     PeerMessage::Changes { ticket, source_state, answer }
@@ -355,8 +355,8 @@ impl StoreScan {
         match &mut self.task {
             Task::Compare(sums) => sums.add(token, mark, found.purge_at, bits),
             Task::Changes(scan) => {
-                let surveys = &mut cx.state.repair.surveys;
-                return scan.add(found, mark, |bytes| take_room(surveys, self.requester, self.group, bytes));
+                let peer_scans = &mut cx.state.repair.peer_scans;
+                return scan.add(found, mark, |bytes| take_room(peer_scans, self.requester, self.group, bytes));
             }
             Task::List { parts, marks } => {
                 if let Some(place) = part_of(parts, |part| *part, token, bits) {
@@ -376,7 +376,7 @@ impl StoreScan {
                 // would not fit into a message.
                 let is_full = OBJECTS_ANSWER_BYTES < *bytes || *objects_max <= objects.len();
                 if is_full && !objects.is_empty()
-                    || !take_room(&mut cx.state.repair.surveys, self.requester, self.group, more)
+                    || !take_room(&mut cx.state.repair.peer_scans, self.requester, self.group, more)
                 {
                     probe::reach(Probe::ObjectsAnswerFull);
                     *left = u16::try_from(wanted.len() - place).unwrap_or(u16::MAX);
@@ -401,10 +401,10 @@ impl StoreScan {
 
 /// Reserves `bytes` from the memory budget that all scans for peers share. Returns false if the budget is exhausted;
 /// the peer then asks again later.
-fn take_room(surveys: &mut [PeerSurvey], requester: ScanRequester, group: ReplicaGroup, bytes: usize) -> bool {
+fn take_room(peer_scans: &mut [PeerScan], requester: ScanRequester, group: ReplicaGroup, bytes: usize) -> bool {
     let ScanRequester::Peer(PeerRequest { peer, .. }) = requester else { return true };
-    let held: usize = surveys.iter().map(|store_scan| store_scan.bytes).sum();
-    let own = surveys.iter_mut().find(|store_scan| (store_scan.peer, store_scan.group) == (peer, group));
+    let held: usize = peer_scans.iter().map(|store_scan| store_scan.bytes).sum();
+    let own = peer_scans.iter_mut().find(|store_scan| (store_scan.peer, store_scan.group) == (peer, group));
     let has_room = held + bytes <= SURVEYS_BYTES_MAX;
     if let Some(own) = own.filter(|_| has_room) {
         own.bytes += bytes;

@@ -20,7 +20,7 @@ use state::Wounds;
 /// before the pull.
 pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
-    let is_whole = repair.rounds.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
+    let is_whole = repair.scheduler.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
     if is_whole && let Some(ranges) = repair.wounds.ranges.remove(&vnode) {
         cx.state.stats.vnodes_healed += 1;
         let heard = repair.wounds.heard.remove(&vnode).unwrap_or_default();
@@ -31,7 +31,7 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
         }
         clean_up(cx);
         conclude(cx);
-    } else if was_non_voting && !cx.state.repair.rounds.is_mute() {
+    } else if was_non_voting && !cx.state.repair.scheduler.is_mute() {
         conclude(cx);
     }
 }
@@ -40,8 +40,8 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
 /// been repaired from the reachable ones.
 pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
-    let was_non_voting = state.repair.rounds.is_mute();
-    state.repair.rounds.forgive(vnode, |source| state.members.reach().owner(source, vnode).is_none());
+    let was_non_voting = state.repair.scheduler.is_mute();
+    state.repair.scheduler.forgive(vnode, |source| state.members.reach().owner(source, vnode).is_none());
     pulled(vnode, was_non_voting, cx);
 }
 
@@ -66,8 +66,8 @@ fn clean_up(cx: &mut Context<'_>) {
 /// Emits `Healed` if all ranges with lost data have been repaired. The persisted list of those ranges can then be
 /// deleted.
 pub(super) fn conclude(cx: &mut Context<'_>) {
-    let RepairState { wounds, rounds, .. } = &cx.state.repair;
+    let RepairState { wounds, scheduler, .. } = &cx.state.repair;
     if wounds.is_whole() {
-        cx.effects.push(Effect::Healed { votes: !rounds.is_mute() });
+        cx.effects.push(Effect::Healed { votes: !scheduler.is_mute() });
     }
 }

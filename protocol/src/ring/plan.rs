@@ -195,20 +195,21 @@ fn is_much_better(old: Excess, new: Excess) -> bool {
 fn admit(draft: &mut Draft) -> bool {
     let joining = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
     for (admitted, newcomer) in joining.collect::<Vec<u16>>().into_iter().enumerate() {
-        if give_one(draft, |_, _| newcomer) {
+        if move_one_vnode(draft, |_, _| newcomer) {
             continue;
         }
         // This node cannot get a vnode in this step. If other nodes have just joined, it can follow in the next step.
         // Otherwise some preference list has too few slots for a rack. Free a slot by giving two adjacent vnodes the
         // same owner.
-        return admitted > 0 || !give_one(draft, |draft, vnode| draft.owners()[(vnode + 1) % draft.owners().len()]);
+        return admitted > 0
+            || !move_one_vnode(draft, |draft, vnode| draft.owners()[(vnode + 1) % draft.owners().len()]);
     }
     true
 }
 
 /// Moves one vnode to a new owner, choosing the cheapest of a few candidates. `heir` gives the new owner for each
 /// candidate. Returns false if no vnode can be moved.
-fn give_one(draft: &mut Draft, heir: impl Fn(&Draft, usize) -> u16) -> bool {
+fn move_one_vnode(draft: &mut Draft, heir: impl Fn(&Draft, usize) -> u16) -> bool {
     let mut places = Vec::with_capacity(PLACES);
     for vnode in around(draft.owners().len()) {
         let (owner, heir) = (draft.owners()[vnode], heir(draft, vnode));

@@ -26,7 +26,7 @@ pub(crate) fn reply_of_versions(
         let reply = Box::new(DataReply::NotFound { receipt, token_low, object: None });
         return DataReply::Watched { identity: StateIdentity::default(), reply };
     };
-    let object = match cx.at_present(stored.clone()) {
+    let object = match cx.with_expiry_applied(stored.clone()) {
         Ok(object) if object.check_limits().is_ok() => object,
         Ok(_) => return refused(Refusal::TooManySiblings),
         Err(refusal) => return refused(refusal),

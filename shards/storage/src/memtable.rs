@@ -111,7 +111,7 @@ impl Entry {
         }
     }
 
-    pub(crate) fn kept(&self) -> CachedChecksums<'_> {
+    pub(crate) fn checksums(&self) -> CachedChecksums<'_> {
         CachedChecksums { sum: &self.sum, digest: &self.digest }
     }
 
@@ -470,7 +470,7 @@ mod tests {
         let mut table = Memtable::default();
         for object in ["first", "second"] {
             put(&mut table, 1, "key", object, 1);
-            let kept = table.entries[0].kept();
+            let kept = table.entries[0].checksums();
             assert_eq!(
                 (kept.sum.swap(7, Ordering::Relaxed), kept.digest.swap(8, Ordering::Relaxed)),
                 (0, 0),

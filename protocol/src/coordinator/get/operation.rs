@@ -77,7 +77,7 @@ impl Get {
     }
 
     /// True if a get of `key` that begins `now` can share this get's answer.
-    pub(super) fn takes_along(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
+    pub(super) fn can_share_answer(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
         let is_in_time = self.begun == now || is_planted(Planted::ReadJoinsLate);
@@ -333,7 +333,7 @@ impl Get {
     fn reply(&mut self, cx: &mut Context<'_>) -> DataReply {
         let receipt = self.plan.receipt();
         let token_low = self.key.token().low32();
-        let object = match self.object.take().map(|object| cx.at_present(object)).transpose() {
+        let object = match self.object.take().map(|object| cx.with_expiry_applied(object)).transpose() {
             Ok(object) => object,
             Err(refusal) => return refused(refusal),
         };

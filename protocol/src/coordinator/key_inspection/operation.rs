@@ -60,14 +60,14 @@ impl KeyInspection {
 
     pub(super) fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if self.awaited.is_empty() {
-            self.look_behind_digests(ticket, cx);
+            self.resolve_digests(ticket, cx);
         }
         if self.awaited.is_empty() { self.reply(cx) } else { Progress::Waits }
     }
 
     /// Fills in the full object for each replica that has answered with only a digest. If an object with that digest
     /// has already arrived, it is reused. Otherwise the object is requested from one replica that has the digest.
-    fn look_behind_digests(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
+    fn resolve_digests(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         let vnode = cx.state.members.view().ring.vnode(self.key.token());
         let mut asked = Vec::new();
         for place in 0..self.holdings.len() {

@@ -43,7 +43,7 @@ impl DroppedKeyspaces {
 
     /// Marks the dropped keyspace that is being removed as done: all its keys were scanned, and their removals are
     /// durable.
-    pub(crate) fn surveyed(&mut self) {
+    pub(crate) fn on_scan_ended(&mut self) {
         self.removed += u64::from(self.begun.take().is_some());
     }
 }

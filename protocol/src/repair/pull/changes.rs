@@ -65,7 +65,7 @@ impl Pull {
     pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
         if self.changes.take().is_some() {
             self.parts = vec![TreeNode::WHOLE];
-            cx.state.repair.rounds.set_position(self.task.group, self.task.source, None);
+            cx.state.repair.scheduler.set_position(self.task.group, self.task.source, None);
         }
     }
 

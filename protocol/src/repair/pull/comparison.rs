@@ -21,7 +21,7 @@ use crate::wire::peer::PeerMessage;
 const FILL_OVER: u32 = 3;
 
 /// Continues a pull with the result of its scan of the local store.
-pub(in crate::repair) fn surveyed(ticket: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(in crate::repair) fn on_scan_ended(ticket: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match (&mut pull.stage, task) {
         (PullStage::Naming, Task::Changes(scan)) => {

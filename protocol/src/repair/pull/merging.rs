@@ -146,13 +146,14 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some((ticket, outcome)) = cx.state.repair.merged.pop() {
         let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
         // Prefer an error that concerns the whole shard over an error that concerns only one object.
-        pull.refusal = outcome.err().filter(|refusal| !is_of_one(*refusal)).or(pull.refusal).or(outcome.err());
+        pull.refusal =
+            outcome.err().filter(|refusal| !concerns_one_object(*refusal)).or(pull.refusal).or(outcome.err());
         let PullStage::Merging { left } = &mut pull.stage else { continue };
         *left -= 1;
         if *left > 0 {
             continue;
         }
-        if !pull.refusal.is_none_or(is_of_one) {
+        if !pull.refusal.is_none_or(concerns_one_object) {
             fail(ticket, operations, cx);
         } else if let Some(rested) = cx.state.repair.rate_limiter.rests_until(RepairTraffic::Objects, cx.now.instant) {
             pull.stage = PullStage::Resting;
@@ -165,7 +166,7 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// True if the reason for refusing a merge applies to only one object. Repair then still merges the other fetched
 /// objects before it reports failure.
-fn is_of_one(refusal: Refusal) -> bool {
+fn concerns_one_object(refusal: Refusal) -> bool {
     matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings)
 }
 
@@ -187,14 +188,14 @@ impl Pull {
     /// replica has lost data too and knows no intact replica of the current ring. A replica of the next ring alone may
     /// be intact and still empty.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
-        let RepairState { wounds, rounds, .. } = &cx.state.repair;
+        let RepairState { wounds, scheduler, .. } = &cx.state.repair;
         let group = self.task.group;
         let is_replica = cx.state.members.view().replicas(group).any(|replica| replica == self.task.source);
         let is_whole = self.source_state.is_some_and(|source_state| source_state.is_whole);
         let placement = cx.state.members.view().placement(group);
         let is_present = |node| placement.place(node).is_some_and(|place| placement.ring.has(place));
         let is_witness = |node| is_present(node) || is_planted(Planted::ComingReplicaIsWitness);
-        let knows_nobody = || wounds.touch(group.vnode) && !rounds.heard_whole(group).any(is_witness);
+        let knows_nobody = || wounds.touch(group.vnode) && !scheduler.heard_whole(group).any(is_witness);
         is_replica && (is_whole || knows_nobody()) || is_planted(Planted::DoubtIgnored)
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct ReadRepair {
 pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
     if let Some(group) = cx.state.members.group(key) {
-        cx.state.repair.rounds.missed(group, holder, cx.now.instant);
+        cx.state.repair.scheduler.missed(group, holder, cx.now.instant);
     }
 }
 
@@ -27,7 +27,7 @@ pub(super) fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
 pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
     if let Some(group) = cx.state.members.group(key) {
-        cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
+        cx.state.repair.scheduler.missed_of_any(group, cx.now.instant);
     }
 }
 
@@ -45,7 +45,7 @@ impl ReadRepair {
     /// Ends this read repair fetch. If the key was reported as stale again meanwhile, queues a new fetch from the
     /// replica named in that report.
     pub(super) fn end(&self, cx: &mut Context<'_>) {
-        if let Some(Some(holder)) = cx.state.repair.repairs.under_way.remove(&self.key.token()) {
+        if let Some(Some(holder)) = cx.state.repair.read_repairs.under_way.remove(&self.key.token()) {
             let (key, behind) = (self.key.clone(), cx.state.members.view().me);
             cx.state.repair.findings.push(Finding::There { key, behind, holder });
         }

@@ -9,7 +9,7 @@ use crate::ring::{ObjectKey, Token};
 /// A shard's read repair state. It tracks the fetches in progress. It also notes when a peer reports a stale key under
 /// a topology that this node has not adopted yet.
 #[derive(Debug, Default)]
-pub(crate) struct Repairs {
+pub(crate) struct ReadRepairs {
     /// The keys that read repair is fetching, by token. If a key is reported as stale again during its fetch, the value
     /// names the replica to fetch it from next.
     pub(super) under_way: BTreeMap<Token, Option<NodeId>>,
@@ -18,7 +18,7 @@ pub(crate) struct Repairs {
     early: Option<u64>,
 }
 
-impl Repairs {
+impl ReadRepairs {
     pub(super) fn note_early(&mut self, epoch: u64) {
         self.early = self.early.max(Some(epoch));
     }

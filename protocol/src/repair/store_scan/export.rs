@@ -20,7 +20,7 @@ impl StoreScan {
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
         let bytes_max = cx.state.repair.rate_limiter.page_bytes(cx.now.instant);
-        if !take_room(&mut cx.state.repair.surveys, self.requester, self.group, bytes_max) {
+        if !take_room(&mut cx.state.repair.peer_scans, self.requester, self.group, bytes_max) {
             export.page = Some(export.no_progress());
             return false;
         }
@@ -53,7 +53,7 @@ pub(crate) fn exported(
     // them.
     let records = if records.len() <= RECORDS_BYTES_MAX { records } else { Bytes::new() };
     let excess = records.len().saturating_sub(export.reserved);
-    export.page = Some(match take_room(&mut repair.surveys, scan.requester, scan.group, excess) {
+    export.page = Some(match take_room(&mut repair.peer_scans, scan.requester, scan.group, excess) {
         true => RecordPage { first: export.tokens.first, next, records },
         false => export.no_progress(),
     });

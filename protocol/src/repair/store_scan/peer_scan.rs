@@ -6,7 +6,7 @@ use crate::ticket::Ticket;
 
 /// A store scan in progress for a peer. There is at most one per peer shard and replica group.
 #[derive(Debug)]
-pub(crate) struct PeerSurvey {
+pub(crate) struct PeerScan {
     pub(super) peer: PeerShard,
     pub(super) group: ReplicaGroup,
     pub(super) ticket: Ticket,

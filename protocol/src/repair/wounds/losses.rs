@@ -11,7 +11,7 @@ use crate::watch::feed::{self, timeline};
 
 /// Handles the store's report of corrupt ranges and keys. Most reports repeat known damage, because repair reads the
 /// corrupt local objects again.
-pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn on_damage(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let bits = cx.state.members.view().ring.bits();
     let wounds = &mut cx.state.repair.wounds;
     let room = DAMAGED_KEYS_MAX.saturating_sub(wounds.damaged.len());
@@ -20,7 +20,7 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
     // Ignore single-token ranges here. Each stands for one corrupt key, and the `keys` are checked separately.
     let is_known = |range: &TokenRange| range.first == range.last || wounds.cover(bits, range);
     if known < wounds.damaged.len() || !ranges.iter().all(is_known) {
-        found(ranges, operations, cx);
+        on_loss(ranges, operations, cx);
     }
     clean_up(cx);
 }
@@ -28,7 +28,7 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
 /// Handles a data loss detected at run time. Marks `ranges` as needing repair, and ends or restarts the affected
 /// operations. The shard also takes a new writer ID, because it may have forgotten versions and Paxos promises made
 /// under the old one.
-pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn on_loss(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;
     state.repair.wound(state.members.view(), ranges, cx.now.instant);

@@ -105,7 +105,7 @@ impl Draft {
 
     /// Begins a step of the plan, in which at most one copy of each vnode may move.
     pub(super) fn begin_step(&mut self) {
-        self.kept_before = self.met.iter().map(|met| self.kept(met)).collect();
+        self.kept_before = self.met.iter().map(|met| self.select_replicas(met)).collect();
     }
 
     pub(super) fn nodes(&self) -> core::ops::Range<u16> {
@@ -201,7 +201,7 @@ impl Draft {
     fn tally_copies(&self, vnode: usize, owner: u16, tally: &mut Vec<(u16, i64, i64)>) -> Option<i64> {
         let mut moved = 0;
         for (vnode, met) in self.walks_changed(vnode, owner) {
-            let (old, new) = (self.kept(&self.met[vnode]), self.kept(&met));
+            let (old, new) = (self.select_replicas(&self.met[vnode]), self.select_replicas(&met));
             let (old, new) = (&old[..self.copies], &new[..self.copies]);
             if old == new {
                 continue;
@@ -276,7 +276,7 @@ impl Draft {
 
     /// Selects a vnode's replicas from the nodes found by walking the ring (`met`). It takes the first node of each
     /// rack, then the other nodes in order.
-    fn kept(&self, met: &Met) -> Row {
+    fn select_replicas(&self, met: &Met) -> Row {
         let mut kept = met.racks;
         let racks = kept[..self.copies].iter().take_while(|node| **node != NOBODY).count();
         let others = met.nodes.iter().filter(|node| !met.racks[..racks].contains(node));
@@ -285,14 +285,14 @@ impl Draft {
     }
 
     fn keepers(&self, vnode: usize) -> impl Iterator<Item = u16> + use<> {
-        self.kept(&self.met[vnode]).into_iter().filter(|node| *node != NOBODY)
+        self.select_replicas(&self.met[vnode]).into_iter().filter(|node| *node != NOBODY)
     }
 
     /// Returns the copies that move in the plan's current step, as (vnode, old node, new node). An additional copy has
     /// no old node.
     pub(super) fn moves(&self) -> impl Iterator<Item = (usize, Option<u16>, u16)> {
         self.kept_before.iter().zip(&self.met).enumerate().filter_map(|(vnode, (before, met))| {
-            let kept = self.kept(met);
+            let kept = self.select_replicas(met);
             let to = without(&kept, before).next()?;
             Some((vnode, without(before, &kept).next(), to))
         })

@@ -62,7 +62,7 @@ impl KeyspaceSample {
         self.sizes.estimate(self.counted_levels())
     }
 
-    fn kept(&self) -> NameSums {
+    fn sampled_sums(&self) -> NameSums {
         NameSums { space: self.sizes.space(self.levels()), ..self.tally.sample(self.level) }
     }
 
@@ -139,14 +139,14 @@ impl Samples {
                 limits.raise(sample, keys);
             }
         }
-        let mut space: i64 = self.keyspaces.values().map(|sample| sample.kept().space).sum();
+        let mut space: i64 = self.keyspaces.values().map(|sample| sample.sampled_sums().space).sum();
         while limits.space() < space {
             let thinnable = self.keyspaces.values_mut().filter(|sample| sample.level < LEVEL_MAX);
-            let Some(largest) = thinnable.max_by_key(|sample| sample.kept().space) else { break };
-            space -= largest.kept().space;
+            let Some(largest) = thinnable.max_by_key(|sample| sample.sampled_sums().space) else { break };
+            space -= largest.sampled_sums().space;
             limits.raise(largest, largest.tally.estimate(largest.level).names);
             largest.set_byte_level(largest.byte_level + 1);
-            space += largest.kept().space;
+            space += largest.sampled_sums().space;
         }
     }
 
@@ -156,14 +156,14 @@ impl Samples {
     pub(super) fn widen(&mut self) -> bool {
         let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
         let limits = self.limits;
-        let mut free = limits.space() - self.keyspaces.values().map(|sample| sample.kept().space).sum::<i64>();
+        let mut free = limits.space() - self.keyspaces.values().map(|sample| sample.sampled_sums().space).sum::<i64>();
         let mut is_widened = false;
         for sample in self.keyspaces.values_mut().filter(|sample| 0 < sample.level) {
             // Enlarge a sample only if it stays within half of each limit. Otherwise a keyspace near a limit would have
             // its sample enlarged and shrunk repeatedly.
             let NameSums { names, space, .. } = sample.estimate();
             let is_small = names <= limits.complete_max(names, all) / 2 && space <= free / 2;
-            let is_thin = sample.kept().names < i64::from(limits.sample_max / CATALOGUE_THIN_SAMPLE_PART);
+            let is_thin = sample.sampled_sums().names < i64::from(limits.sample_max / CATALOGUE_THIN_SAMPLE_PART);
             let level = if is_small { 0 } else { limits.level_for(names.saturating_mul(2)).max(1) };
             if (is_small || is_thin) && level < sample.level && space >> level <= free / 2 {
                 (sample.level, is_widened) = (level, true);

@@ -72,16 +72,16 @@ impl SizeTally {
 
     /// Estimates the bytes of the whole keyspace. All keys that `levels` keep must have been counted.
     pub(super) fn estimate(&self, levels: Levels) -> i64 {
-        self.kept(levels).map(|(rank, cell)| cell.bytes.saturating_mul(1 << rank)).fold(0, i64::saturating_add)
+        self.sampled_cells(levels).map(|(rank, cell)| cell.bytes.saturating_mul(1 << rank)).fold(0, i64::saturating_add)
     }
 
     /// The space in the catalogue of the names that `levels` keep, in bytes.
     pub(super) fn space(&self, levels: Levels) -> i64 {
-        self.kept(levels).map(|(_, cell)| cell.space).sum()
+        self.sampled_cells(levels).map(|(_, cell)| cell.space).sum()
     }
 
     /// Returns the cells that `levels` keep, each with the lowest rank that is kept in its size class.
-    fn kept(&self, levels: Levels) -> impl Iterator<Item = (u8, Cell)> {
+    fn sampled_cells(&self, levels: Levels) -> impl Iterator<Item = (u8, Cell)> {
         self.cells.iter().filter_map(move |(&(rank, class), cell)| {
             Some((levels.rank_for(class), *cell)).filter(|(needed, _)| *needed <= rank)
         })

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// Lists the live runs (SSTables) on `disk`, each with the token ranges in which compaction has not replaced it.
 /// Overlapping runs are ordered oldest first.
-pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
+pub(crate) fn live_runs<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
     Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
 }
 
@@ -31,7 +31,7 @@ fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Toke
 /// Opens a consistent snapshot of a store's runs (sorted files), even while another process or thread changes the
 /// directory. While the runs are open they stay readable, and compaction does not punch holes into their files.
 pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
-    let (mut open, mut names) = (BTreeMap::new(), standing(disk)?);
+    let (mut open, mut names) = (BTreeMap::new(), live_runs(disk)?);
     loop {
         for (name, _) in &names {
             if open.contains_key(&name.number) {
@@ -45,7 +45,7 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
         }
         // List the files again after locking the open ones. Before the locks were taken, compaction may have moved data
         // to a new file and punched holes in an old one. The new listing includes every such new file.
-        let before = core::mem::replace(&mut names, standing(disk)?);
+        let before = core::mem::replace(&mut names, live_runs(disk)?);
         if before == names && names.iter().all(|(name, _)| open.contains_key(&name.number)) {
             return Ok(names
                 .into_iter()

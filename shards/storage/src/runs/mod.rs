@@ -67,7 +67,7 @@ pub use compression::{CompressedBytes, CompressionSettings};
 pub use device::SharedDevice;
 pub(crate) use device::SpareThrottle;
 pub use device_load::{DeviceLoad, DeviceMeter, DeviceOperation};
-pub(crate) use directory::{look, standing};
+pub(crate) use directory::{live_runs, look};
 pub(crate) use fences::Fences;
 pub(crate) use format::entries;
 pub(crate) use index_files::index_files;

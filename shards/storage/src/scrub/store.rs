@@ -7,7 +7,7 @@ use crate::job_progress::JobProgress;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
 use crate::runs::{
-    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, look, missing_runs, standing,
+    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, live_runs, look, missing_runs,
 };
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
@@ -43,7 +43,7 @@ pub fn check_shard_store(
             missing => missing?,
         };
         missing.iter().for_each(|(file, what)| found.note(path.join(file).display().to_string(), what.clone()));
-        let names = standing(&disk)?;
+        let names = live_runs(&disk)?;
         for (place, (name, _)) in (0..).zip(&names) {
             if missing.iter().any(|(file, _)| *file == name.to_string()) {
                 continue;
@@ -66,7 +66,7 @@ pub fn check_shard_store(
             // Lock the file, so that compaction punches no more holes in it. Check only the token ranges that
             // compaction has not replaced, because the rest may already be holes.
             run.keep_whole();
-            let live = standing(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
+            let live = live_runs(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
             let mut check = StretchCheck::new(&run, path.join(name.to_string()));
             let stretches = |tokens: Tokens| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
             for (stretch, tokens) in live.into_iter().flatten().flat_map(stretches) {

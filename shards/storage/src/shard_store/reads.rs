@@ -107,7 +107,7 @@ impl ShardStore {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(entry) = newest(&self.active, &self.frozen, &key) {
             self.stats.memtable_hits_total += 1;
-            return Some(MemoryHit { found: deliver(entry, self.check, &self.wounds), kept: Some(entry.kept()) });
+            return Some(MemoryHit { found: deliver(entry, self.check, &self.wounds), kept: Some(entry.checksums()) });
         }
         if let Some(known) = self.cache.get(&key) {
             self.stats.cache_hits_total += 1;

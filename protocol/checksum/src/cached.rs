@@ -15,13 +15,13 @@ pub const KEPT_BYTES_MIN: usize = 256;
 pub const KEPT_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns the checksum of a frame that ends with `value`. The value's length must be between [`KEPT_BYTES_MIN`] and
-/// [`KEPT_BYTES_MAX`]. `before` is the checksum of all bytes before the value. `kept` caches the CRC of the value
+/// [`KEPT_BYTES_MAX`]. `before` is the checksum of all bytes before the value. `cached` caches the CRC of the value
 /// alone. Initialise it to 0, and never reuse it for another value.
-pub fn joined(before: u32, value: &[u8], kept: &AtomicU32) -> u32 {
-    let mut own = kept.load(Ordering::Relaxed);
+pub fn joined(before: u32, value: &[u8], cached: &AtomicU32) -> u32 {
+    let mut own = cached.load(Ordering::Relaxed);
     if own == 0 {
         own = remainder(value);
-        kept.store(own, Ordering::Relaxed);
+        cached.store(own, Ordering::Relaxed);
     }
     let (blocks, rest) = (value.len() / 256, value.len() % 256);
     let power = product(BLOCK_POWERS[blocks], BYTE_POWERS[rest]);
