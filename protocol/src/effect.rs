@@ -66,23 +66,23 @@ pub enum Effect {
     /// Read one page of the objects in these token ranges that were written after log position `since`. Objects that
     /// repair has copied in bulk bypass the log, and are never included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
-    /// Write these objects directly to the sorted store (SSTables), bypassing the log. Objects already stored there are
-    /// not overwritten. Answered by [`crate::Event::Ingested`]. Only one ingestion runs at a time. It must not
-    /// begin before the records that precede it in the log are durable, because one of them bounds its timestamps.
+    /// Write these objects directly to the sorted store, bypassing the log. Objects already stored there are not
+    /// overwritten. Answered by [`crate::Event::Ingested`]. Only one ingestion runs at a time. It must not begin before
+    /// the records that precede it in the log are durable, because one of them bounds its timestamps.
     Ingest {
         /// The objects to ingest, in any order.
         objects: Vec<KeyedObject>,
     },
-    /// Like `Ingest`, but for records that are already in storage format: write them directly to the sorted store
-    /// (SSTables), bypassing the log. Each record must pass a [`crate::repair::RecordCheck`].
+    /// Like `Ingest`, but for records that are already in storage format: write them directly to the sorted store,
+    /// bypassing the log. Each record must pass a [`crate::repair::RecordCheck`].
     Import {
         /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
         /// The clock bound in the log. Later records are left out, because no restart may find an object above it.
         time_max: Hlc,
     },
-    /// Delete these token ranges from the sorted store (SSTables). Nothing is deleted if the store already holds a
-    /// write that is newer than log position `upto`. Answered like [`Effect::Ingest`].
+    /// Delete these token ranges from the sorted store. Nothing is deleted if the store already holds a write that is
+    /// newer than log position `upto`. Answered like [`Effect::Ingest`].
     DropRanges {
         /// The token ranges to drop, sorted and disjoint.
         ranges: Vec<TokenRange>,

@@ -23,18 +23,16 @@ pub const PEER_BODY_BYTES_MAX: usize = OBJECT_BYTES_MAX + KEY_BYTES_MAX + 1024;
 /// Maximum size of an object including all its siblings, in bytes. A reply with such an object still fits into a
 /// client's frame, together with the causal context and the quorum details.
 pub const OBJECT_BYTES_MAX: usize = 7 * 1024 * 1024;
-/// Maximum size of an object that a put may create, in bytes. It fits two siblings (concurrent versions) of the maximum
-/// value size. It is a third of the limit for stored objects, so three replicas that diverge in a partition can still
-/// merge their copies.
+/// Maximum size of an object that a put may create, in bytes. It fits two siblings of the maximum value size. It is a
+/// third of the limit for stored objects, so three replicas that diverge in a partition can still merge their copies.
 pub const OBJECT_PUT_BYTES_MAX: usize = OBJECT_BYTES_MAX / 3;
 pub const BATCH_ITEMS_MAX: usize = 1024;
-/// The number of siblings (concurrent versions) above which a key is counted in the statistics as a warning.
+/// The number of siblings above which a key is counted in the statistics as a warning.
 pub const SIBLINGS_WARN: usize = 25;
-/// Maximum number of siblings (concurrent versions) that writes may create for a key. A write that would add more is
-/// refused.
+/// Maximum number of siblings that writes may create for a key. A write that would add more is refused.
 pub const SIBLINGS_MAX: usize = 100;
-/// Maximum number of siblings (concurrent versions) of a stored object. It is higher than the limit for writes, because
-/// in a partition every replica may reach that limit separately before the copies are merged.
+/// Maximum number of siblings of a stored object. It is higher than the limit for writes, because in a partition every
+/// replica may reach that limit separately before the copies are merged.
 pub const SIBLINGS_STORED_MAX: usize = SIBLINGS_MAX * REPLICAS_MAX;
 /// The chunk size of the arena for encoded objects, in bytes. An object larger than a quarter of a chunk gets its own
 /// allocation.
@@ -151,9 +149,8 @@ pub const LATENESS_RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time for which one unanswered load makes a coordinator prefer other replicas to its own disk.
 pub const OWN_DISK_AVOIDED_MAX: Duration = Duration::from_millis(100);
 
-/// Maximum number of clients whose last write outcome a register (a linearizable key) remembers in order to recognize
-/// retries. Retrying a forgotten write may end with an unknown outcome. This is also the maximum number of requests in
-/// one Paxos attempt.
+/// Maximum number of clients whose last write outcome a register remembers in order to recognize retries. Retrying a
+/// forgotten write may end with an unknown outcome. This is also the maximum number of requests in one Paxos attempt.
 pub const REGISTER_CLIENTS_MAX: usize = 64;
 /// The time limit of one Paxos attempt on a register, unless the coordinator is the only replica. A client's get or
 /// change fails after this time. The client can safely retry it, because a change is applied only once.
@@ -409,11 +406,10 @@ pub const PULL_ANSWER_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of times that the timeout of a repair request doubles. A lost request is therefore retried after at
 /// most 8 seconds.
 pub const PULL_PATIENCE_MAX: u8 = 3;
-/// Maximum duration of a repair pull (a fetch of missing data from another replica). After this time the pull is
-/// restarted, and the objects already merged are kept. Without the limit, a replica that always has more objects to
-/// send would block other pulls.
+/// Maximum duration of a repair pull. After this time the pull is restarted, and the objects already merged are kept.
+/// Without the limit, a replica that always has more objects to send would block other pulls.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(600);
-/// The pause before a failed repair pull (a fetch of missing data from another replica) is retried.
+/// The pause before a failed repair pull is retried.
 pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// The pause before retrying a repair pull that failed because the disk was full.
 pub const FULL_DISK_PAUSE: Duration = Duration::from_secs(2);
@@ -545,7 +541,7 @@ pub const GOSSIP_ACCUSERS_MIN: usize = 2;
 /// The number of members that vote on topology changes, provided that there are enough racks. With five voters, a
 /// majority survives two failures.
 pub const MEMBERS_KEEPING_MAX: usize = 5;
-/// The time after which a topology proposal is sent again to the keepers (voting members) that have not answered.
+/// The time after which a topology proposal is sent again to the keepers that have not answered.
 pub const AGREE_AGAIN_AFTER: Duration = Duration::from_millis(300);
 /// Maximum backoff of a node that proposes a topology change, after a conflict with another proposer.
 pub const AGREE_PAUSE_MAX: Duration = Duration::from_millis(200);

@@ -299,8 +299,7 @@ impl ShardCore {
         self.state.repair.is_settled(|ticket| self.operations.has(ticket))
     }
 
-    /// Returns the wounded virtual nodes (those with lost data), each with the replicas from which it must still be
-    /// repaired.
+    /// Returns the wounded virtual nodes, each with the replicas from which it must still be repaired.
     pub fn wounded(&self) -> impl Iterator<Item = Wounded> {
         self.state.repair.wounded()
     }
@@ -322,7 +321,7 @@ impl ShardCore {
         self.state.clock.may_keep_actor()
     }
 
-    /// The actor ID in the dots (version identifiers) that this shard creates. It changes after a data loss.
+    /// The actor ID in the dots that this shard creates. It changes after a data loss.
     pub fn actor(&self) -> ActorId {
         self.state.clock.actor()
     }

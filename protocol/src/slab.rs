@@ -28,8 +28,8 @@ impl<T> Default for Slab<T> {
 
 impl<T> Slab<T> {
     /// Creates an empty slab. `salt` determines the generation at which slots start. It must differ between process
-    /// starts if the slab's tickets (handles) are sent to other nodes. Otherwise a peer's late answer to a request from
-    /// before a restart could match a new ticket.
+    /// starts if the slab's tickets are sent to other nodes. Otherwise a peer's late answer to a request from before a
+    /// restart could match a new ticket.
     pub fn new(salt: u64) -> Slab<T> {
         // Scramble the salt by multiplication. Salts may be close together, as timestamps are, but each process start
         // must use different generations.
@@ -45,8 +45,8 @@ impl<T> Slab<T> {
         self.len() == 0
     }
 
-    /// Inserts a value and returns its ticket (handle). Always inlined, because otherwise a small enum variant is
-    /// copied with the size of the largest variant.
+    /// Inserts a value and returns its ticket. Always inlined, because otherwise a small enum variant is copied with
+    /// the size of the largest variant.
     #[inline(always)]
     pub fn insert(&mut self, thing: T) -> Ticket {
         let index = self.vacant.pop().unwrap_or_else(|| {
@@ -111,7 +111,7 @@ impl<T> Slab<T> {
         self.places.len()
     }
 
-    /// Returns the ticket (handle) of the value in the slot at `index`, or `None` if that slot is vacant.
+    /// Returns the ticket of the value in the slot at `index`, or `None` if that slot is vacant.
     pub fn ticket_at(&self, index: usize) -> Option<Ticket> {
         let place = self.places.get(index)?;
         place.thing.as_ref()?;

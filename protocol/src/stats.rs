@@ -94,8 +94,7 @@ pub struct Stats {
     pub cursor_misses: u64,
     /// Keys that scans for repair have listed or read.
     pub repair_scanned_keys: u64,
-    /// The number of sweeps (rounds of tombstone expiry). A deleted object is purged by the third sweep after the
-    /// delete.
+    /// The number of sweeps. A deleted object is purged by the third sweep after the delete.
     pub sweeps: u64,
     /// Repair pulls that failed. Failed pulls are retried.
     pub pulls_failed: u64,

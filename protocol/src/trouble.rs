@@ -30,7 +30,7 @@ numbered! {
         OutOfReach = 9,
         /// The node is shutting down, and refuses new requests.
         Stopping = 10,
-        /// The node has lost data of registers (linearizable keys). It does not take part in their Paxos rounds yet.
+        /// The node has lost data of registers. It does not take part in their Paxos rounds yet.
         NonVoting = 11,
         /// Anti-entropy repair has not yet compared all the node's data with the other replicas. Unlike other troubles,
         /// this one is not sent as a bit. The node sends counts of its pending repair work instead.

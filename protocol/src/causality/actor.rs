@@ -1,4 +1,4 @@
-//! Actors: the identities under which nodes write. Every dot (unique write ID) contains one.
+//! Actors: the identities under which nodes write. Every dot contains one.
 
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 use crate::node::NodeId;

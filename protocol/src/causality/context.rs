@@ -12,7 +12,7 @@ use crate::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
 use crate::ring::Token;
 
 const VERSION: u8 = 1;
-/// The format version byte of a causal context that belongs to a register (a linearizable key).
+/// The format version byte of a causal context that belongs to a register.
 const REGISTER_VERSION: u8 = 2;
 /// Size of a context's header: format version, token and number of entries.
 const HEADER_BYTES: usize = 1 + 4 + 2;

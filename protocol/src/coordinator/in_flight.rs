@@ -1,4 +1,4 @@
-//! The table of all operations in progress in one shard, indexed by ticket (operation ID), with their wake-up times.
+//! The table of all operations in progress in one shard, indexed by ticket, with their wake-up times.
 //!
 //! The wake-up times are in a separate array, which is scanned linearly (eight bytes per entry, at most once a
 //! millisecond and usually every few seconds). Scanning is cheaper than keeping the times sorted, because nearly all
@@ -62,7 +62,7 @@ pub(crate) enum Operation {
     KeyList(Box<KeyList>),
     /// A scan of this shard's keys, requested by the coordinator of a key listing.
     KeyScan(Box<KeyScan>),
-    /// A Paxos operation on a register (a linearizable key), started by a client's request or by repair.
+    /// A Paxos operation on a register, started by a client's request or by repair.
     Register(Box<Register>),
     /// A register change that was reported to the client, but that some replicas have not acknowledged yet.
     Outstanding(Box<Outstanding>),
@@ -181,8 +181,8 @@ impl Operation {
 }
 
 impl InFlight {
-    /// Creates an empty table. `salt` seeds the tickets (operation IDs). It must differ between starts, because peers
-    /// may still answer requests from before the restart.
+    /// Creates an empty table. `salt` seeds the tickets. It must differ between starts, because peers may still answer
+    /// requests from before the restart.
     pub(crate) fn new(salt: u64) -> InFlight {
         let (wake, room) = (Vec::new(), Vec::new());
         InFlight {

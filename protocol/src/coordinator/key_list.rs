@@ -61,8 +61,8 @@ pub(super) fn start(
     ask(Box::new(list), operations, cx);
 }
 
-/// Starts a round of key listing requests to replicas. Each round has a new ticket (operation ID), so late answers to
-/// earlier rounds are ignored.
+/// Starts a round of key listing requests to replicas. Each round has a new ticket, so late answers to earlier rounds
+/// are ignored.
 fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let planned = list.plan(cx).or_else(|_| {
         list.silent.clear();

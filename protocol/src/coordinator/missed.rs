@@ -13,8 +13,7 @@ use crate::planted::{Planted, is_planted};
 use crate::repair::read_repair::state::Finding;
 use crate::ring::ObjectKey;
 
-/// Tracks a write to a register (a linearizable key) after the client has its reply, while some replicas have not
-/// acknowledged it yet.
+/// Tracks a write to a register after the client has its reply, while some replicas have not acknowledged it yet.
 #[derive(Debug)]
 pub(crate) struct Outstanding {
     key: ObjectKey,

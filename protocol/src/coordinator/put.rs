@@ -1,5 +1,5 @@
-//! Coordinates a put or delete on a replica: creates the new version with its dot (unique write ID), then appends it to
-//! the log and sends it to the other replicas in parallel.
+//! Coordinates a put or delete on a replica: creates the new version with its dot, then appends it to the log and sends
+//! it to the other replicas in parallel.
 //!
 //! ```text
 //! waiting (for the key queue, a load, a clock bound) ──► storing ──W copies durable──► replied ──N answers, or the deadline──► over

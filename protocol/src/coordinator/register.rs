@@ -72,8 +72,8 @@ use requests::{Purpose, RegisterRequest, settled};
 
 pub(crate) use rounds::{link_down, on_answer};
 
-/// Starts a request for a register (a linearizable key): a get, a change, or a read-modify-write edit. `plan` holds its
-/// replicas, quorum and deadline.
+/// Starts a request for a register: a get, a change, or a read-modify-write edit. `plan` holds its replicas, quorum and
+/// deadline.
 pub(crate) fn start(
     requester: Requester,
     request: DataRequest,

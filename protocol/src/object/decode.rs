@@ -64,7 +64,7 @@ fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
     Ok(counts)
 }
 
-/// Validates the encoded sibling at offset `at`. Returns its dot (write ID) and its end offset.
+/// Validates the encoded sibling at offset `at`. Returns its dot and its end offset.
 fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeError> {
     let Some(header) = bytes[at..].first_chunk::<SIBLING_HEADER_BYTES>() else {
         return wrong("a sibling (concurrent version) of the object is truncated", bytes.len());

@@ -153,7 +153,7 @@ impl EncodedObject {
         purge_at(&self.0)
     }
 
-    /// Returns the dot (write ID) of the object's newest version, the one that wins under last-write-wins.
+    /// Returns the dot of the object's newest version, the one that wins under last-write-wins.
     #[inline]
     pub fn newest(&self) -> Dot {
         self.siblings().last().map(|sibling| sibling.dot).unwrap_or_default()
@@ -183,8 +183,8 @@ impl EncodedObject {
         self.vector().entries().map(|(_, hlc)| hlc).max().unwrap_or_default()
     }
 
-    /// Returns an upper bound on the time of the object's last change. For a register (a Paxos-replicated key), this is
-    /// the timestamp of its highest ballot.
+    /// Returns an upper bound on the time of the object's last change. For a register, this is the timestamp of its
+    /// highest ballot.
     pub fn touched(&self) -> Hlc {
         touched(&self.0)
     }

@@ -2,7 +2,7 @@
 
 use crate::causality::{Dot, Hlc};
 
-/// One version of a key: its dot (unique write ID) and its content.
+/// One version of a key: its dot and its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sibling<'a> {
     pub dot: Dot,

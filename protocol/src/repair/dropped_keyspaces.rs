@@ -1,9 +1,9 @@
 //! Removes the keys of dropped keyspaces.
 //!
 //! Each shard processes one dropped keyspace at a time. It lists and removes the keys as fast as the repair rate
-//! limiter allows. A small keyspace is listed from the catalogue (an index of key names), at a cost proportional to its
-//! own size. A keyspace's name can be reused only when all members have removed its keys, so a new keyspace never
-//! contains keys of a former one.
+//! limiter allows. A small keyspace is listed from the catalogue, at a cost proportional to its own size. A keyspace's
+//! name can be reused only when all members have removed its keys, so a new keyspace never contains keys of a former
+//! one.
 //!
 //! The removals are written to the log so that incremental backups record them. This matters if a keyspace of the same
 //! name is created later.

@@ -8,10 +8,9 @@
 //!   ╰──────────────────────────────parts are left to compare or fetch──────────────────────────╯
 //! any state ──timeout, refusal, new incarnation or epoch──► failed, retried later
 //! ```
-//! A pull with a cursor (a saved position in the source's log) is incremental. It lists the recently written local
-//! objects, and fetches the source's other recent objects. Without a valid cursor, it compares Merkle tree digests and
-//! fetches the objects where they differ. In both cases it then waits until the merged objects are durable
-//! ("settling").
+//! A pull with a cursor is incremental. It lists the recently written local objects, and fetches the source's other
+//! recent objects. Without a valid cursor, it compares Merkle tree digests and fetches the objects where they differ.
+//! In both cases it then waits until the merged objects are durable ("settling").
 //!
 //! A successful pull has merged everything that the source had when it first answered. It saves the cursor from that
 //! answer for the next pull. If an operator has requested a comparison, it runs after the incremental phase and counts
@@ -218,8 +217,8 @@ pub(crate) fn refused(ticket: Ticket, from: PeerShard, operations: &mut InFlight
     }
 }
 
-/// Fails a repair pull and discards its cursor (the saved position in the source's log). Called when the source replica
-/// was downgraded to a version without incremental repair.
+/// Fails a repair pull and discards its cursor. Called when the source replica was downgraded to a version without
+/// incremental repair.
 pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(pull) = pull_from(from, ticket, operations) {
         probe::reach(Probe::CursorAtOldPeer);

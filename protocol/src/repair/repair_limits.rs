@@ -10,8 +10,7 @@ use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, SWEEP_INTERV
 pub struct RepairLimits {
     /// The ceiling for repair, in bytes read and merged per second. The default is none.
     pub repair_bytes_a_second: NonZeroU64,
-    /// The rate limit for bulk fills (imports into empty token ranges), in bytes of records sent and received per
-    /// second.
+    /// The rate limit for bulk fills, in bytes of records sent and received per second.
     pub fill_bytes_a_second: NonZeroU64,
     /// The limit on the total size of the shard's hints, in bytes.
     pub hint_bytes_max: u64,

@@ -44,7 +44,7 @@ pub enum Urgency {
     Wounded,
     /// This replica may have missed writes, for example because it or the source was unreachable.
     Returned,
-    /// The source node holds hints (writes stored for hinted handoff) for this node.
+    /// The source node holds hints for this node.
     Hints,
     Asked,
     Round,
@@ -448,8 +448,7 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues urgent pulls of a wounded vnode (one with lost data) from all its other replicas. Returns false if it has
-    /// no other replica.
+    /// Queues urgent pulls of a wounded vnode from all its other replicas. Returns false if it has no other replica.
     pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
         self.note_cause(BehindCause::DataLost);
         let places = self.places_of(vnode);
@@ -501,7 +500,7 @@ impl RepairScheduler {
         !self.is_mute() || self.pairs[self.places_of(vnode)].iter().all(|pair| pair.mute_until.is_none())
     }
 
-    /// Returns the replicas from which a wounded vnode (one with lost data) must still be pulled.
+    /// Returns the replicas from which a wounded vnode must still be pulled.
     pub(super) fn owing(&self, vnode: VNode) -> impl Iterator<Item = NodeId> {
         self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed).map(|pair| pair.source)
     }

@@ -43,7 +43,7 @@ pub(crate) struct RepairState {
     pub(super) begun_before: Vec<Ticket>,
     /// The stale replicas that reads and writes have detected during the current event.
     pub(super) findings: Vec<Finding>,
-    /// The number of repair pulls (fetches of missing objects from another replica) in progress.
+    /// The number of repair pulls in progress.
     pub(super) pulls: usize,
     /// The store scans that this shard is running for its peers' repair requests.
     pub(super) peer_scans: Vec<PeerScan>,
@@ -143,7 +143,7 @@ impl RepairState {
 }
 
 impl RepairState {
-    /// Returns the wounded vnodes (those with lost data), each with the replicas from which it must still be pulled.
+    /// Returns the wounded vnodes, each with the replicas from which it must still be pulled.
     pub(crate) fn wounded(&self) -> impl Iterator<Item = Wounded> {
         self.wounds.vnodes().map(|vnode| {
             let mut waits_for: Vec<NodeId> = self.scheduler.owing(vnode).collect();
@@ -154,7 +154,7 @@ impl RepairState {
         })
     }
 
-    /// True if this replica has no wounds (ranges with lost data) and votes on all its registers.
+    /// True if this replica has no wounds and votes on all its registers.
     pub(crate) fn is_whole(&self) -> bool {
         self.wounds.is_whole() && !self.scheduler.is_mute()
     }

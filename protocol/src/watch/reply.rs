@@ -45,9 +45,8 @@ pub(crate) fn reply_of_versions(
     DataReply::Watched { identity, reply: Box::new(reply) }
 }
 
-/// Builds the `WATCH_GET` reply for a register (a linearizable key) from the `reply` to a normal get and the digests of
-/// `record`. The local clock is not used to hide an expired value. A register's value expires only when the replicas
-/// agree that it has.
+/// Builds the `WATCH_GET` reply for a register from the `reply` to a normal get and the digests of `record`. The local
+/// clock is not used to hide an expired value. A register's value expires only when the replicas agree that it has.
 pub(crate) fn reply_of_register(record: &RegisterRecord, reply: DataReply, wall: Hlc) -> DataReply {
     let version = ballot_digest(record.written) ^ record.expires_at.unwrap_or_default().0;
     let identity = StateIdentity {

@@ -7,9 +7,9 @@ use crate::encoding::Field;
 use crate::object::EncodedObject;
 use crate::register::RegisterRecord;
 
-/// Returns the digest by which watch notifications identify a stored object. For a register (a linearizable key), it
-/// covers only the accepted Paxos ballot. The promised ballot is left out, because it can differ between replicas that
-/// hold the same value.
+/// Returns the digest by which watch notifications identify a stored object. For a register, it covers only the
+/// accepted Paxos ballot. The promised ballot is left out, because it can differ between replicas that hold the same
+/// value.
 pub(crate) fn digest(object: &EncodedObject) -> u64 {
     RegisterRecord::of(object).map_or_else(|| object.digest(), |record| ballot_digest(record.accepted))
 }

@@ -1,5 +1,4 @@
-//! A key lookup in the runs (sorted files), written as a state machine without I/O: it requests pages, and its caller
-//! reads them.
+//! A key lookup in the runs, written as a state machine without I/O: it requests pages, and its caller reads them.
 //!
 //! The lookup tries the runs from newest to oldest. If a run's Bloom filter matches, its sparse index (*fences*) gives
 //! the byte range (*window*) that could hold the key, and that range is read. `Slow` means that the store thread must
@@ -110,7 +109,7 @@ impl ColdGet {
         self.next_run()
     }
 
-    /// Continues the search in the next older run (sorted file) that might contain the key.
+    /// Continues the search in the next older run that might contain the key.
     pub(crate) fn next_run(&mut self) -> ColdStep {
         let token = self.read.token;
         while let Some(height) = self.height.checked_sub(1) {

@@ -153,14 +153,13 @@ pub const DISK_STALLED_AFTER: Duration = Duration::from_secs(1);
 pub const CHECKPOINT_AGAIN_MIN: Duration = Duration::from_millis(200);
 /// Longest delay before a failed checkpoint is retried: it should succeed soon after the disk recovers.
 pub const CHECKPOINT_AGAIN_MAX: Duration = Duration::from_secs(2);
-/// The maximum number of wounds (ranges with lost data) recorded per shard. Beyond that, neighbouring wounds are merged
-/// to keep their file small.
+/// The maximum number of wounds recorded per shard. Beyond that, neighbouring wounds are merged to keep their file
+/// small.
 pub const WOUNDS_MAX: usize = 1024;
-/// The maximum length of the description of a wound (a range with lost data), in bytes. Longer descriptions are
-/// truncated.
+/// The maximum length of the description of a wound, in bytes. Longer descriptions are truncated.
 pub const WOUND_TEXT_BYTES_MAX: usize = 512;
-/// The maximum size of a mirrored (twice-stored) metadata file, in bytes. It is enough for all of a shard's wounds
-/// (lost ranges) with their descriptions.
+/// The maximum size of a mirrored (twice-stored) metadata file, in bytes. It is enough for all of a shard's wounds with
+/// their descriptions.
 pub const MIRRORED_BYTES_MAX: usize = 4 << 20;
 /// The most failed page reads in one log segment; each may take seconds. Beyond that, the rest of the segment counts as
 /// unreadable.
@@ -215,30 +214,30 @@ pub const DIRECTORY_FILES_MAX: usize = 100_000;
 pub const CLUSTER_KEYS_MAX: usize = 16;
 /// Longest cluster key file, in bytes; a longer file cannot be a key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// The measured memory overhead, in bytes, of one entry in the catalogue (the index of key names) when it is stored in
-/// sled. sled's own cache limit accounts for only a fifth of this. The catalogue therefore bounds its memory by
-/// limiting the number of entries.
+/// The measured memory overhead, in bytes, of one entry in the catalogue when it is stored in sled. sled's own cache
+/// limit accounts for only a fifth of this. The catalogue therefore bounds its memory by limiting the number of
+/// entries.
 pub const CATALOGUE_NAME_BYTES: u64 = 512;
 /// A keyspace counts as small if all other keyspaces together are at least this many times larger, by key count. The
-/// catalogue (the index of key names) holds all names of a small keyspace. Any other keyspace is listed by scanning the
-/// whole store, which reads at most nine times that keyspace's size.
+/// catalogue holds all names of a small keyspace. Any other keyspace is listed by scanning the whole store, which reads
+/// at most nine times that keyspace's size.
 pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
 /// Sets the minimum size of a large keyspace's sample of key names to `1 / CATALOGUE_THIN_SAMPLE_PART` of the maximum,
 /// that is, 128 names. A sample of that size estimates the key count with an error of 10%. If the sample shrinks
 /// further, the keyspace is sampled again.
 pub const CATALOGUE_THIN_SAMPLE_PART: u32 = 16;
-/// The maximum number of token ranges that the catalogue (the index of key names) records as out of date in its header.
-/// Beyond that, neighbouring ranges are merged.
+/// The maximum number of token ranges that the catalogue records as out of date in its header. Beyond that,
+/// neighbouring ranges are merged.
 pub const CATALOGUE_STALE_RANGES_MAX: usize = 256;
-/// The maximum number of token ranges that one change of the store marks as out of date in the catalogue (the index of
-/// key names). A few are enough, because a bulk import covers only a few virtual nodes at a time.
+/// The maximum number of token ranges that one change of the store marks as out of date in the catalogue. A few are
+/// enough, because a bulk import covers only a few virtual nodes at a time.
 pub const CATALOGUE_CHANGE_RANGES_MAX: usize = 32;
-/// The longest pause in the background work of the catalogue (the index of key names) after a failure or a scan of the
-/// store. It is counted in background steps, and amounts to about a minute.
+/// The longest pause in the background work of the catalogue after a failure or a scan of the store. It is counted in
+/// background steps, and amounts to about a minute.
 pub const CATALOGUE_REST_STEPS_MAX: u32 = 600;
-/// The delay before the catalogue (the index of key names) restores the on-disk marker that it is up to date. It is
-/// counted in background steps, and amounts to about a second. Without it, a bulk import would remove the marker again
-/// and again. A crash while the marker is missing causes a rebuild of the catalogue.
+/// The delay before the catalogue restores the on-disk marker that it is up to date. It is counted in background steps,
+/// and amounts to about a second. Without it, a bulk import would remove the marker again and again. A crash while the
+/// marker is missing causes a rebuild of the catalogue.
 pub const CATALOGUE_UNSEALED_STEPS_MAX: u32 = 10;
 /// The maximum number of small metadata values, such as repair progress, that a shard can save in its embedded
 /// database.
@@ -385,11 +384,10 @@ pub struct CatalogueLimits {
     /// The maximum number of key names sampled from a large keyspace to estimate its key count. A sample usually has at
     /// least half this many, which gives a standard error of 3%.
     pub sample_max: u32,
-    /// The maximum number of keys read from the sorted store in one background step of the catalogue (the index of key
-    /// names).
+    /// The maximum number of keys read from the sorted store in one background step of the catalogue.
     pub step_keys: usize,
-    /// The maximum number of names inserted in one background step of the catalogue (the index of key names). A step
-    /// deletes at most four times as many.
+    /// The maximum number of names inserted in one background step of the catalogue. A step deletes at most four times
+    /// as many.
     pub step_names: usize,
 }
 

@@ -1,8 +1,8 @@
 //! Opens a shard's directory: the sorted store, the manifest and the log, in this order.
 //!
-//! Before the shard serves requests, it reads the block directory, Bloom filter and sparse index of each run (sorted
-//! file). Together they take about four bytes per key. It also reads the log since the last checkpoint, which holds at
-//! most two memtables. Filters that are missing or exceed their memory budget are left to the background work of
+//! Before the shard serves requests, it reads the block directory, Bloom filter and sparse index of each run. Together
+//! they take about four bytes per key. It also reads the log since the last checkpoint, which holds at most two
+//! memtables. Filters that are missing or exceed their memory budget are left to the background work of
 //! [`crate::runs`].
 //!
 //! The functions block, so they are meant for node startup (before the executors run), for tools and for tests. Damage

@@ -22,9 +22,9 @@ pub enum StorageBug {
     TornManifestAccepted,
     /// Planted bug: a failed sync is retried, and the data is considered durable if the retry succeeds.
     RetryFailedSync,
-    /// Planted bug: a run (sorted file) is treated as durable without being synced.
+    /// Planted bug: a run is treated as durable without being synced.
     SkipStoreSync,
-    /// Planted bug: an object's checksum is not verified when it is read from a run (sorted file).
+    /// Planted bug: an object's checksum is not verified when it is read from a run.
     StoredIsTrusted,
     /// Planted bug: the cached checksum and digest of an object are kept when the object is replaced.
     KeptOutlivesObject,
@@ -41,11 +41,9 @@ pub enum StorageBug {
     /// Planted bug: after a change of the shard count, a shard treats all keys in the inherited files as its own, even
     /// those of other shards.
     ForeignVnodesCount,
-    /// Planted bug: a bulk import, which bypasses the log, does not add its keys to the catalogue (the index of key
-    /// names).
+    /// Planted bug: a bulk import, which bypasses the log, does not add its keys to the catalogue.
     FillBypassesCatalogue,
-    /// Planted bug: the catalogue (the index of key names) is trusted at startup even if its database has rolled back
-    /// to an earlier state.
+    /// Planted bug: the catalogue is trusted at startup even if its database has rolled back to an earlier state.
     OutdatedCatalogueCounts,
     /// Planted bug: a disk read that overlaps a checkpoint is trusted and cached, although its result may be outdated.
     StaleReadCached,
@@ -61,7 +59,7 @@ pub enum StorageBug {
     MergesWaitForSpareRate,
     /// Planted bug: background work uses the device at full speed, however slow requests become.
     BackgroundUnpaced,
-    /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
+    /// Planted bug: compaction purges a tombstone although an older run still has the key.
     PurgeUncoversOlder,
     /// Planted bug: a backup omits the objects that were imported in bulk.
     BackupSkipsFills,

@@ -3,10 +3,10 @@
 //! ```text
 //! remove leftovers ─► checkpoint old shards ─► link their runs into new shards ─► switch ─► remove the old layout
 //! ```
-//! No object is copied. Each new shard gets hard links to the runs (sorted files) of all old shards that hold some of
-//! its vnodes, under names that say which vnodes are valid ([`Share`]). Its compaction later drops the other vnodes.
-//! LSNs are preserved, and the new logs continue above the highest one. The wounds (ranges with lost data) can
-//! therefore be preserved too, each in the shards that own its tokens.
+//! No object is copied. Each new shard gets hard links to the runs of all old shards that hold some of its vnodes,
+//! under names that say which vnodes are valid ([`Share`]). Its compaction later drops the other vnodes. LSNs are
+//! preserved, and the new logs continue above the highest one. The wounds can therefore be preserved too, each in the
+//! shards that own its tokens.
 //!
 //! The old layout stays current until the identity file atomically switches to the new one. After a crash at any
 //! moment, one of the two is current, and the next startup removes the other.
@@ -145,8 +145,7 @@ fn build(
     Ok(sources.iter().any(|source| source.has_lost))
 }
 
-/// A shard as it was before the change of the shard count. Its whole log has been checkpointed into runs (sorted
-/// files).
+/// A shard as it was before the change of the shard count. Its whole log has been checkpointed into runs.
 struct Source {
     store: PathBuf,
     runs: Vec<RunName>,

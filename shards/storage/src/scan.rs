@@ -4,8 +4,7 @@
 //! ```text
 //! Scan ──► store worker: one page ──► Scanned ──► ShardStore::scanned: merge the memtables ──► caller
 //! ```
-//! A scan only reports the entries and the wounds (ranges with lost data) that it finds. The caller decides how to act
-//! on them.
+//! A scan only reports the entries and the wounds that it finds. The caller decides how to act on them.
 
 use crate::catalogue::keyspace_of;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
@@ -55,8 +54,8 @@ pub struct Scanned {
     /// The number of keys that the scan read but filtered out. These are keys of other keyspaces, and keys last written
     /// before [`Scan::since`]. The count of the latter is an estimate.
     pub skipped: usize,
-    /// Wounds (ranges with lost data) for everything that the scan could not read. Their discovery time is left unset,
-    /// because this code has no clock.
+    /// Wounds for everything that the scan could not read. Their discovery time is left unset, because this code has no
+    /// clock.
     pub wounds: Vec<Wound>,
     /// The LSN up to which the sorted store held all records when the page was read.
     durable: Lsn,
@@ -86,8 +85,8 @@ impl Scanned {
         Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, durable: Lsn(0) }
     }
 
-    /// Returns the result of `scan` on a failed store: no entries, and a wound (record of lost data) for each range.
-    /// `durable` is the store's last LSN.
+    /// Returns the result of `scan` on a failed store: no entries, and a wound for each range. `durable` is the store's
+    /// last LSN.
     pub(crate) fn of_lost(scan: Scan, durable: Lsn, what: &str) -> Scanned {
         let wounds = scan.ranges.iter().map(|&range| Wound::of_store(range, durable, None, what, 0)).collect();
         Scanned { wounds, durable, ..Scanned::of_nothing(scan) }

@@ -62,7 +62,7 @@ pub async fn set_aside<D: Disk>(disk: &D, path: &str, reason: &str, unix_seconds
     Ok(target)
 }
 
-/// The current Unix time in seconds, used to timestamp quarantined files and wounds (records of lost data).
+/// The current Unix time in seconds, used to timestamp quarantined files and wounds.
 pub(crate) fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

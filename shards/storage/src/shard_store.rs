@@ -197,9 +197,9 @@ impl ShardStore {
         &self.wounds
     }
 
-    /// Adds newly found wounds (ranges with lost data), and clears the cache because its objects may be outdated. Also
-    /// drops the frozen memtable if it is already checkpointed. Otherwise that memtable would keep serving objects that
-    /// the sorted store has lost, which would hide the loss.
+    /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also drops the frozen
+    /// memtable if it is already checkpointed. Otherwise that memtable would keep serving objects that the sorted store
+    /// has lost, which would hide the loss.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
@@ -211,7 +211,7 @@ impl ShardStore {
         }
     }
 
-    /// Clears the wounds (ranges with lost data) after a repair from the other replicas.
+    /// Clears the wounds after a repair from the other replicas.
     ///
     /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
     /// data losses then stay. `votes` is false if this replica must not take part in Paxos yet. Each cleared wound is

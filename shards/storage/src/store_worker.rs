@@ -85,9 +85,9 @@ pub enum StoreAnswer {
     /// Compaction has found these token ranges unreadable. It cannot continue until the shard records the loss, and
     /// confirms that with [`StoreJob::losses_noted`].
     Lost(Vec<Wound>),
-    /// A checkpoint (memtable flush) has failed, and will be retried. The string gives the reason.
+    /// A checkpoint has failed, and will be retried. The string gives the reason.
     Down(String),
-    /// The store works again: the retry of a failed checkpoint (memtable flush) has succeeded.
+    /// The store works again: the retry of a failed checkpoint has succeeded.
     Up,
     /// The store thread has exited unexpectedly; no further answers follow.
     Failed(String),

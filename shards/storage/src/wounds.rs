@@ -95,7 +95,7 @@ pub struct Wound {
 }
 
 impl Wound {
-    /// Creates a wound (record of lost data) for unreadable data of the sorted store in the token range `from..=to`.
+    /// Creates a wound for unreadable data of the sorted store in the token range `from..=to`.
     pub(crate) fn of_store(
         (from, to): (u128, u128),
         upto: Lsn,
@@ -106,8 +106,8 @@ impl Wound {
         Wound { from, to, upto, keys, cause: WoundCause::StoreRot, what: what.to_owned(), found_at_unix }
     }
 
-    /// Creates the wound (record of missing data) for a new or restored data directory. Any key that is absent here may
-    /// exist on the other replicas.
+    /// Creates the wound for a new or restored data directory. Any key that is absent here may exist on the other
+    /// replicas.
     pub fn of_new_directory(found_at_unix: u64) -> Wound {
         let what = "the data directory is new and does not have the data of the other replicas yet";
         let lost = Wound::of_store((0, u128::MAX), Lsn(0), None, what, found_at_unix);
@@ -128,7 +128,7 @@ impl Wound {
 
 const AND_MORE: &str = " (and more)";
 
-/// All wounds (token ranges with lost data) of a shard, sorted by first token.
+/// All wounds of a shard, sorted by first token.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<Wound>", into = "Vec<Wound>")]
 pub struct Wounds {
@@ -139,8 +139,8 @@ pub struct Wounds {
 }
 
 impl Wounds {
-    /// Adds a wound (a range with lost data). If that exceeds [`WOUNDS_MAX`], the two closest wounds are merged into
-    /// one that also covers the gap between them.
+    /// Adds a wound. If that exceeds [`WOUNDS_MAX`], the two closest wounds are merged into one that also covers the
+    /// gap between them.
     pub fn add(&mut self, mut wound: Wound) {
         wound.what.truncate(wound.what.floor_char_boundary(WOUND_TEXT_BYTES_MAX));
         // Skip duplicates, because each repeated recovery reports the same loss again.
@@ -163,8 +163,7 @@ impl Wounds {
         self.reach = reaches.collect();
     }
 
-    /// True if `loss` is already recorded: a single wound (range with lost data) in this list covers both its tokens
-    /// and its LSNs.
+    /// True if `loss` is already recorded: a single wound in this list covers both its tokens and its LSNs.
     pub(crate) fn include(&self, loss: &Wound) -> bool {
         self.wounds.iter().any(|known| known.from <= loss.from && loss.to <= known.to && loss.upto <= known.upto)
     }
@@ -177,8 +176,8 @@ impl Wounds {
         self.wounds[closest].merge(later);
     }
 
-    /// Returns the wound (range with lost data) that covers `token`, or `None` if there is none. Among several, returns
-    /// the one with the highest `upto`. Fast if there are no wounds.
+    /// Returns the wound that covers `token`, or `None` if there is none. Among several, returns the one with the
+    /// highest `upto`. Fast if there are no wounds.
     pub fn covers(&self, token: u128) -> Option<&Wound> {
         self.around(token).max_by_key(|wound| wound.upto)
     }
@@ -197,13 +196,13 @@ impl Wounds {
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
     }
 
-    /// Returns only the wounds (damaged token ranges) in which this data directory has actually lost data. Omits those
-    /// with the causes `NewDirectory` and `Promises`.
+    /// Returns only the wounds in which this data directory has actually lost data. Omits those with the causes
+    /// `NewDirectory` and `Promises`.
     pub(crate) fn losses(&self) -> Wounds {
         self.iter().filter(|wound| wound.cause.is_loss()).cloned().collect::<Vec<_>>().into()
     }
 
-    /// Returns the wounds (ranges with lost data) that remain after a repair from the other replicas.
+    /// Returns the wounds that remain after a repair from the other replicas.
     ///
     /// `has_single_copies` is true if some keys have no other replica, and so cannot be repaired. The wounds for actual
     /// data losses then remain. `votes` is false if this replica must not take part in Paxos yet. Each range then keeps
@@ -259,7 +258,7 @@ impl Extend<Wound> for Wounds {
 pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("wounds", 2), growth_bytes: None };
 
 impl Wounds {
-    /// Reads a shard's list of wounds (ranges with lost data) from `disk`. The list is empty if there is no file.
+    /// Reads a shard's list of wounds from `disk`. The list is empty if there is no file.
     ///
     /// # Errors
     /// [`StorageError::Damaged`] if both copies of the file are damaged, [`StorageError::Foreign`] if another version
@@ -278,9 +277,9 @@ impl Wounds {
         FILE.write(disk, self).await
     }
 
-    /// Durably saves the wounds (ranges with lost data) of a running shard. `self` must be the complete list, which is
-    /// empty after a repair. `manifest` is the current manifest, and is updated to record whether there are wounds. The
-    /// caller must not write another manifest concurrently.
+    /// Durably saves the wounds of a running shard. `self` must be the complete list, which is empty after a repair.
+    /// `manifest` is the current manifest, and is updated to record whether there are wounds. The caller must not write
+    /// another manifest concurrently.
     pub async fn note<D: Disk>(&self, disk: &D, manifest: &mut Manifest) -> Result<(), StorageError> {
         manifest.count_wounds(disk).await?;
         self.write(disk).await?;

@@ -348,7 +348,7 @@ impl Get {
                 DataReply::Refused { refusal: Refusal::TooManySiblings, retry_after: None }
             }
             Some(object) if !object.is_deleted() => DataReply::Found { receipt, token_low, object },
-            // For a register (a linearizable key), return no causal context. A valid one requires a majority read.
+            // For a register, return no causal context. A valid one requires a majority read.
             _ if self.plan.policy == ConflictPolicy::Register => {
                 DataReply::NotFound { receipt, token_low, object: None }
             }

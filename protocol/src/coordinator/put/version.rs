@@ -1,5 +1,4 @@
-//! Turns a write into a version: checks that the write is allowed, assigns its dot (unique write ID), and builds the
-//! key's new object.
+//! Turns a write into a version: checks that the write is allowed, assigns its dot, and builds the key's new object.
 
 use super::operation::{Put, PutStage};
 use crate::causality::{ClockError, Dot, VersionVector};
@@ -25,8 +24,8 @@ pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) 
 }
 
 impl Put {
-    /// Assigns the write its dot (unique write ID) and builds the key's new object. Returns `None` if the hybrid clock
-    /// has reached its upper bound; the write must then wait until a higher bound is on disk.
+    /// Assigns the write its dot and builds the key's new object. Returns `None` if the hybrid clock has reached its
+    /// upper bound; the write must then wait until a higher bound is on disk.
     pub(super) fn make(
         &self,
         current: Option<&LoadResult>,

@@ -35,8 +35,8 @@ pub(super) fn accept(
     ask(register, all, |_| Ask::Accept(object.clone()), operations, cx);
 }
 
-/// Starts a Paxos round under a new ticket (operation ID), by sending a request to each replica in `asked`. All other
-/// replicas count as failed.
+/// Starts a Paxos round under a new ticket, by sending a request to each replica in `asked`. All other replicas count
+/// as failed.
 pub(super) fn ask(
     mut register: Box<Register>,
     asked: ReplicaSet,

@@ -17,8 +17,8 @@ use crate::repair::tree_node::TreeNode;
 use crate::ticket::Ticket;
 
 /// Handles the answer to an incremental repair request, which holds the objects that the other replica has written
-/// recently. If `answer` is `None`, that replica has rejected the request's cursor (a position in its log). The repair
-/// then falls back to a Merkle tree comparison.
+/// recently. If `answer` is `None`, that replica has rejected the request's cursor. The repair then falls back to a
+/// Merkle tree comparison.
 pub(crate) fn on_changes(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),

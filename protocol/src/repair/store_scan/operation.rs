@@ -49,8 +49,7 @@ pub(crate) enum Task {
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
     /// Reads raw stored records for a peer that is filling an empty range in bulk.
     Export(RecordExport),
-    /// Reads nothing. Tells the replica that requested an incremental repair that its cursor (a position in this
-    /// shard's log) is invalid.
+    /// Reads nothing. Tells the replica that requested an incremental repair that its cursor is invalid.
     RefuseCursor,
     /// Removes the stored hints that all replicas have already received.
     Forget,

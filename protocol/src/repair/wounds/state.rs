@@ -9,7 +9,7 @@ use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 #[derive(Debug, Default)]
 pub(crate) struct Wounds {
     pub(super) ranges: BTreeMap<VNode, Vec<TokenRange>>,
-    /// For each wounded vnode (one with lost data), the results of the repair pulls since the loss.
+    /// For each wounded vnode, the results of the repair pulls since the loss.
     pub(super) heard: BTreeMap<VNode, Heard>,
     /// The ranges that were repaired from a replica that had lost data too. They may still lack writes: a write that
     /// was stored on only these two replicas may have been lost on both.
@@ -39,14 +39,14 @@ pub struct Wounded {
 }
 
 impl Wounds {
-    /// True if the token is in a wounded range (one with lost data). The check is fast when there are no such ranges.
+    /// True if the token is in a wounded range. The check is fast when there are no such ranges.
     #[inline]
     pub(crate) fn covers(&self, vnode: VNode, token: Token) -> bool {
         !self.ranges.is_empty()
             && self.ranges.get(&vnode).is_some_and(|ranges| ranges.iter().any(|range| range.contains(token)))
     }
 
-    /// True if the vnode has a wounded range (one in which data may be lost).
+    /// True if the vnode has a wounded range.
     pub(crate) fn touch(&self, vnode: VNode) -> bool {
         self.ranges.contains_key(&vnode)
     }
@@ -55,7 +55,7 @@ impl Wounds {
         self.ranges.is_empty()
     }
 
-    /// Returns the vnodes that have wounded ranges (ranges in which data may be lost).
+    /// Returns the vnodes that have wounded ranges.
     pub(crate) fn vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
         self.ranges.keys().copied()
     }
@@ -75,7 +75,7 @@ impl Wounds {
         }
     }
 
-    /// Marks the range `part` of `vnode` as wounded (data may be lost). The vnode must have other replicas.
+    /// Marks the range `part` of `vnode` as wounded. The vnode must have other replicas.
     pub(crate) fn add(&mut self, vnode: VNode, part: TokenRange) {
         self.ranges.entry(vnode).or_default().push(part);
         // Discard the results of earlier pulls, because the new data loss requires a new pull from every replica.

@@ -25,10 +25,10 @@
 //! 3. Objects can enter a virtual node without a log record: through a bulk import, or because the ring changes. The
 //!    `timeline` records when that happens, and a scan from an earlier time reads the whole virtual node.
 //! 4. The *floor* is a watermark that all members of one epoch have reached. A scan is refused as expired unless the
-//!    floor is later than the second-latest sweep (round of tombstone expiry). Tombstones are purged only up to the
-//!    third-latest sweep, the *horizon*. Every write older than the horizon had reached all replicas by the
-//!    second-latest sweep, and was reported to the feed. Purging therefore hides no delete from the feed, and the scan
-//!    in invariant 3 can skip objects older than the horizon.
+//!    floor is later than the second-latest sweep. Tombstones are purged only up to the third-latest sweep, the
+//!    *horizon*. Every write older than the horizon had reached all replicas by the second-latest sweep, and was
+//!    reported to the feed. Purging therefore hides no delete from the feed, and the scan in invariant 3 can skip
+//!    objects older than the horizon.
 //! 5. The follower advances a watermark only when it has queued the events for all notifications before it.
 //! 6. A listing begins after each shard has a watermark, and runs concurrently with the changes. It is complete when,
 //!    for every key, a majority of the replicas has finished listing under the same ring. Shards list in the order of

@@ -1,5 +1,4 @@
-//! Protects the entries of the catalogue (the index of key names) with a checksum, or with authenticated encryption if
-//! there is a cluster key.
+//! Protects the entries of the catalogue with a checksum, or with authenticated encryption if there is a cluster key.
 //!
 //! The embedded databases that hold the catalogue do not encrypt their files. The database keys therefore contain
 //! hashes of the names instead of the names. If there is a cluster key, the hash function is keyed, so an attacker

@@ -1,5 +1,5 @@
-//! Stores the metadata of the catalogue (the index of key names) in its embedded database. Each item is called a
-//! *document*: either the catalogue's header, or a small named value that the shard keeps across restarts.
+//! Stores the metadata of the catalogue in its embedded database. Each item is called a *document*: either the
+//! catalogue's header, or a small named value that the shard keeps across restarts.
 //!
 //! Each document is checksummed or encrypted as a whole. It is then stored in small pieces, because sled puts large
 //! values into files that it never syncs. A partly updated document fails its checksum and counts as missing.
@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-/// The first byte of the database keys that hold the header of the catalogue (the index of key names). Each other kind
-/// of entry has its own first byte.
+/// The first byte of the database keys that hold the header of the catalogue. Each other kind of entry has its own
+/// first byte.
 const HEADER: u8 = 0;
 const VALUE: u8 = 1;
 /// The size, in bytes, of the pieces in which large metadata values are written to the embedded database. A leaf page
@@ -27,8 +27,7 @@ pub(super) const VERSION: u32 = 1;
 /// Small values, by name, that a shard keeps across restarts, such as its repair progress. Losing them is harmless.
 pub type NamedValues = BTreeMap<String, Bytes>;
 
-/// The header of the catalogue (the index of key names). It records which state of the sorted store the catalogue
-/// reflects.
+/// The header of the catalogue. It records which state of the sorted store the catalogue reflects.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CatalogueHeader {
     pub(super) version: u32,
@@ -41,7 +40,7 @@ pub(super) struct CatalogueHeader {
     pub(super) checksum: u64,
     pub(super) stale: TokenRanges,
     /// The token at which a background scan of the store resumes; `None` if no scan is running. After a keyspace's
-    /// sample is enlarged, this scan adds the newly sampled keys to the catalogue (the index of key names).
+    /// sample is enlarged, this scan adds the newly sampled keys to the catalogue.
     pub(super) entering_from: Option<u128>,
     /// The keyspaces for which only a sample of the key names is indexed, as
     /// `(keyspace, target level, complete level)`. At level L, one key in 2^L is sampled. The complete level is the

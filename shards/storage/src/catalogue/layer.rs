@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 impl CataloguedStore {
     /// Starts a bulk change of the keys in `ranges`, such as an import or a range deletion. First marks those ranges as
-    /// out of date in the catalogue (the index of key names). Checkpoints do not use this function.
+    /// out of date in the catalogue. Checkpoints do not use this function.
     fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
         if is_planted(StorageBug::FillBypassesCatalogue) {
             return begin(&mut *self.store);

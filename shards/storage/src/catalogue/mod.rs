@@ -72,8 +72,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use writer::CatalogueWriter;
 
-/// A sorted store together with its catalogue (the index of key names). Its methods block, and are called on the store
-/// thread.
+/// A sorted store together with its catalogue. Its methods block, and are called on the store thread.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
     /// The index of key names. Each running change of the store holds a clone of this `Arc`. The index's background
@@ -83,12 +82,12 @@ pub struct CataloguedStore {
 
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
-    /// A snapshot of the catalogue (the index of key names), used to list keys. It has its own lock, so that listing
-    /// need not wait while a checkpoint inserts its keys. Meanwhile, listings find those keys in the frozen memtable.
+    /// A snapshot of the catalogue, used to list keys. It has its own lock, so that listing need not wait while a
+    /// checkpoint inserts its keys. Meanwhile, listings find those keys in the frozen memtable.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
-/// A snapshot of the catalogue (the index of key names), used to serve requests that list keys.
+/// A snapshot of the catalogue, used to serve requests that list keys.
 struct Listed {
     table: NameTable,
     stale: TokenRanges,
@@ -102,8 +101,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl CataloguedStore {
-    /// Opens the catalogue (the index of key names) of `store`, and verifies all its entries. This never fails: a
-    /// catalogue that cannot be opened is rebuilt later.
+    /// Opens the catalogue of `store`, and verifies all its entries. This never fails: a catalogue that cannot be
+    /// opened is rebuilt later.
     pub fn open(
         store: Box<dyn SortedStore>,
         home: Box<dyn CatalogueHome>,
@@ -118,9 +117,8 @@ impl CataloguedStore {
         CataloguedStore { store, catalogue }
     }
 
-    /// Lists one page of a keyspace's keys from the catalogue (the index of key names). The result is like that of
-    /// [`SortedStore::scan`], but has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller
-    /// must then scan the store.
+    /// Lists one page of a keyspace's keys from the catalogue. The result is like that of [`SortedStore::scan`], but
+    /// has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller must then scan the store.
     pub fn list(&self, keyspace: &[u8], first: u128, last: u128, limits: PageLimits) -> Option<ScanPage> {
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
@@ -138,8 +136,8 @@ impl CataloguedStore {
         }
     }
 
-    /// Runs a few milliseconds of background work on the catalogue (the index of key names). Then returns the number of
-    /// keys in each keyspace at the time `now`, which is on the same scale as [`crate::ScanEntry::purge_at`].
+    /// Runs a few milliseconds of background work on the catalogue. Then returns the number of keys in each keyspace at
+    /// the time `now`, which is on the same scale as [`crate::ScanEntry::purge_at`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
         let report = self.catalogue.write(|writer| {
@@ -163,8 +161,8 @@ impl CataloguedStore {
         self.catalogue.write(|writer| writer.keep_value(name, value));
     }
 
-    /// Marks `ranges` as out of date in the catalogue (the index of key names). Called after a data loss, when the
-    /// catalogue might differ from the store in those ranges.
+    /// Marks `ranges` as out of date in the catalogue. Called after a data loss, when the catalogue might differ from
+    /// the store in those ranges.
     pub(crate) fn doubt(&self, ranges: &[(u128, u128)]) {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
@@ -174,8 +172,8 @@ impl CataloguedStore {
         }
     }
 
-    /// Marks `ranges` as out of date in the catalogue (the index of key names). Also removes the on-disk marker that
-    /// the catalogue is up to date. Call this before any change to the keys in these ranges, except a checkpoint.
+    /// Marks `ranges` as out of date in the catalogue. Also removes the on-disk marker that the catalogue is up to
+    /// date. Call this before any change to the keys in these ranges, except a checkpoint.
     ///
     /// # Errors
     /// The marker cannot be removed. The caller must then not make the change.

@@ -27,7 +27,7 @@ pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::from(u16::from_le_bytes(*length)))
 }
 
-/// One entry of the catalogue (the index of key names): a key, plus the object metadata needed to list and count keys.
+/// One entry of the catalogue: a key, plus the object metadata needed to list and count keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct KeyName {
     pub(super) token: u128,
@@ -78,8 +78,8 @@ impl From<KeyName> for ScanEntry {
     }
 }
 
-/// One page of key names read from the catalogue (the index of key names), in storage order. It contains every
-/// requested name up to the token `last`.
+/// One page of key names read from the catalogue, in storage order. It contains every requested name up to the token
+/// `last`.
 pub(super) struct NamePage {
     pub(super) names: Vec<KeyName>,
     pub(super) last: u128,

@@ -1,5 +1,5 @@
-//! Keeps the catalogue (the index of key names) in sync with the sorted store. It inserts the keys of each checkpoint,
-//! and rescans out-of-date ranges in small steps.
+//! Keeps the catalogue in sync with the sorted store. It inserts the keys of each checkpoint, and rescans out-of-date
+//! ranges in small steps.
 
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable, keyspace_of};
@@ -43,8 +43,8 @@ struct StoredNames {
 }
 
 impl OpenCatalogue {
-    /// Creates a catalogue (an index of key names) in an empty database. All token ranges are marked as out of date, so
-    /// that background work fills them from the store.
+    /// Creates a catalogue in an empty database. All token ranges are marked as out of date, so that background work
+    /// fills them from the store.
     pub(super) fn new(table: NameTable, limits: CatalogueLimits, upto: Lsn) -> OpenCatalogue {
         let mut stale = TokenRanges::default();
         stale.add(WHOLE_RING);
@@ -125,8 +125,8 @@ impl OpenCatalogue {
         ranges_of(table).into_iter().for_each(|range| self.make_stale(range));
     }
 
-    /// Inserts the keys of a checkpointed memtable into the catalogue (the index of key names). If only a sample of a
-    /// keyspace is indexed, keys outside the sample are skipped.
+    /// Inserts the keys of a checkpointed memtable into the catalogue. If only a sample of a keyspace is indexed, keys
+    /// outside the sample are skipped.
     pub(super) fn enter(&mut self, table: &FrozenMemtable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
         self.samples.thin(&keys_by_keyspace(entries()));
@@ -148,9 +148,9 @@ impl OpenCatalogue {
         Ok(())
     }
 
-    /// Keeps the catalogue (the index of key names) within its space limit, by indexing a smaller sample of some
-    /// keyspaces. Background work normally deletes the names that drop out of a sample. If that work falls behind, this
-    /// function deletes them itself.
+    /// Keeps the catalogue within its space limit, by indexing a smaller sample of some keyspaces. Background work
+    /// normally deletes the names that drop out of a sample. If that work falls behind, this function deletes them
+    /// itself.
     fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
         self.samples.thin(&BTreeMap::new());
         while self.samples.is_overfull() {
@@ -176,8 +176,8 @@ impl OpenCatalogue {
         self.checksum = self.checksum.wrapping_add(name.checksum().wrapping_mul(times.cast_unsigned()));
     }
 
-    /// Schedules a cleanup that removes purged keys from the catalogue (the index of key names). Call it whenever the
-    /// cutoff time for purging tombstones advances. The store drops older tombstones without notifying the catalogue.
+    /// Schedules a cleanup that removes purged keys from the catalogue. Call it whenever the cutoff time for purging
+    /// tombstones advances. The store drops older tombstones without notifying the catalogue.
     pub(super) fn begin_purge(&mut self) {
         for sample in self.samples.keyspaces.values_mut() {
             let sums = sample.tally.sample(0);
@@ -192,9 +192,8 @@ impl OpenCatalogue {
         !self.stale.is_empty() || self.entering_from.is_some() || is_untidy || 0 < self.rest_steps
     }
 
-    /// Performs one bounded step of background work on the catalogue (the index of key names). The step scans part of
-    /// the store, either to refresh an out-of-date range or to enlarge a sample. It also deletes some obsolete key
-    /// names.
+    /// Performs one bounded step of background work on the catalogue. The step scans part of the store, either to
+    /// refresh an out-of-date range or to enlarge a sample. It also deletes some obsolete key names.
     pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64, uncertain: &TokenRanges) -> io::Result<()> {
         if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
             self.entering_from = Some(0);

@@ -1,4 +1,4 @@
-//! Decides which key names of each keyspace the catalogue (the index of key names) keeps.
+//! Decides which key names of each keyspace the catalogue keeps.
 //!
 //! A token is a hash, so its low bits select a uniform sample. The *rank* of a key is the number of trailing zeros of
 //! its token. For a keyspace at *level* L, the catalogue keeps the keys of rank L or more, that is, one in 2^L. Level 0
@@ -116,8 +116,8 @@ impl Samples {
         sample.sizes.count(name, times);
     }
 
-    /// Shrinks the sample of each keyspace that takes too much space in the catalogue (the index of key names).
-    /// `coming` holds the keys about to be written to each keyspace. They are a lower bound on the keyspace's size.
+    /// Shrinks the sample of each keyspace that takes too much space in the catalogue. `coming` holds the keys about to
+    /// be written to each keyspace. They are a lower bound on the keyspace's size.
     pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], ComingKeys>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
@@ -187,8 +187,7 @@ impl Samples {
         }
     }
 
-    /// True if the catalogue (the index of key names) is well over its space limit, and some of its entries are waiting
-    /// to be deleted.
+    /// True if the catalogue is well over its space limit, and some of its entries are waiting to be deleted.
     pub(super) fn is_overfull(&self) -> bool {
         let space: i64 = self.keyspaces.values().map(|sample| sample.tally.sample(0).space).sum();
         self.limits.space() < space - space / 8 && self.keyspaces.values().any(|sample| sample.untidy_from.is_some())

@@ -25,8 +25,7 @@ pub(super) struct CatalogueWriter {
     home: Box<dyn CatalogueHome>,
     codec: Codec,
     limits: CatalogueLimits,
-    /// The open catalogue (index of key names). After a failure it is `None`, until background work creates a new
-    /// database for it.
+    /// The open catalogue. After a failure it is `None`, until background work creates a new database for it.
     open: Option<OpenCatalogue>,
     /// True if a seal file (the marker of an up-to-date catalogue) might exist on disk.
     is_sealed: bool,
@@ -77,9 +76,9 @@ impl CatalogueWriter {
         writer
     }
 
-    /// Reopens the existing database of the catalogue (the index of key names), but only if an on-disk marker says that
-    /// it is up to date. The marker is removed first. If damaged files then crash the process, the next startup finds
-    /// no marker and does not open them again.
+    /// Reopens the existing database of the catalogue, but only if an on-disk marker says that it is up to date. The
+    /// marker is removed first. If damaged files then crash the process, the next startup finds no marker and does not
+    /// open them again.
     fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
@@ -141,8 +140,8 @@ impl CatalogueWriter {
         Ok(seal)
     }
 
-    /// Makes the catalogue (the index of key names) durable. Writes its header and any unsaved metadata values, and
-    /// syncs its database. Then writes the on-disk marker that the catalogue is up to date.
+    /// Makes the catalogue durable. Writes its header and any unsaved metadata values, and syncs its database. Then
+    /// writes the on-disk marker that the catalogue is up to date.
     fn save(&mut self) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
         let saved = guarded(|| {
@@ -172,8 +171,7 @@ impl CatalogueWriter {
         ranges.iter().for_each(|range| self.uncertain.add(*range));
     }
 
-    /// Inserts the keys of a memtable into the catalogue (the index of key names), after a checkpoint has written that
-    /// memtable to the store.
+    /// Inserts the keys of a memtable into the catalogue, after a checkpoint has written that memtable to the store.
     pub(super) fn enter(&mut self, table: &FrozenMemtable) {
         self.recent.clear();
         let (is_full, horizon) = (self.is_full, self.horizon);

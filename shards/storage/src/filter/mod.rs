@@ -1,5 +1,5 @@
-//! An executor's view of a store's runs (sorted files): which runs might contain a key, and where to read it. If no run
-//! matches, the key is certainly absent and no disk read is needed.
+//! An executor's view of a store's runs: which runs might contain a key, and where to read it. If no run matches, the
+//! key is certainly absent and no disk read is needed.
 //!
 //! A lookup visits the runs that cover the key's token (its *column*), newest first. For each run it tests the Bloom
 //! filter, and then finds the place to read in the sparse index (*fences*).
@@ -27,7 +27,7 @@ pub(crate) use run_filter::{HEAD_BYTES as FILTER_HEAD_BYTES, seal};
 use run_filter::{SLICES, hash_of, slice_of};
 use std::sync::{Arc, LazyLock};
 
-/// The in-memory metadata of one run (sorted file).
+/// The in-memory metadata of one run.
 pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
     /// The last record that the run may hold.
@@ -150,7 +150,7 @@ impl KeyFilter {
         self.0.runs[index].may_have(token, &Hash::of(hash_of(token)))
     }
 
-    /// Returns the indexes of the runs (sorted files) that currently cover `token`, oldest first.
+    /// Returns the indexes of the runs that currently cover `token`, oldest first.
     pub(crate) fn stack(&self, token: u128) -> &[u32] {
         self.0.layout.stack(token)
     }
@@ -163,8 +163,8 @@ impl KeyFilter {
         self.0.generation
     }
 
-    /// True if the store has published a newer snapshot of its runs (sorted files). The disk space of runs that have
-    /// been replaced is freed only after this snapshot is dropped.
+    /// True if the store has published a newer snapshot of its runs. The disk space of runs that have been replaced is
+    /// freed only after this snapshot is dropped.
     pub fn is_outdated(&self) -> bool {
         self.0.is_outdated.load(Ordering::Relaxed)
     }
@@ -189,8 +189,7 @@ impl KeyFilter {
         self.0.bytes
     }
 
-    /// The total number of keys in the Bloom filters of all runs (sorted files). A key counts once for each run that
-    /// contains it.
+    /// The total number of keys in the Bloom filters of all runs. A key counts once for each run that contains it.
     pub fn keys(&self) -> u64 {
         self.0.keys
     }

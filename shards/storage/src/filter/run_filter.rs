@@ -1,4 +1,4 @@
-//! The Bloom filter of one run (sorted file), which tells which keys the run might contain.
+//! The Bloom filter of one run, which tells which keys the run might contain.
 //!
 //! ```text
 //! file: head (32 bytes) │ rkyv archive │ zeros up to the end of the page
@@ -59,7 +59,7 @@ self_cell!(
     }
 );
 
-/// The Bloom filter of one run (sorted file). Clones share their memory.
+/// The Bloom filter of one run. Clones share their memory.
 #[derive(Clone)]
 pub(crate) enum RunFilter {
     /// The filter is not loaded or built yet, or there is no memory for it. Any key may be in the run.

@@ -31,7 +31,7 @@ pub struct Identity {
     /// True if the node shut down cleanly, and the directory has not been used since.
     pub is_clean: bool,
     pub shards: u16,
-    /// The storage engine last used for the catalogue (the index of key names).
+    /// The storage engine last used for the catalogue.
     pub engine: Engine,
     /// The number of leading token bits that select a virtual node, so the ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,

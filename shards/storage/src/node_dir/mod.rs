@@ -1,9 +1,9 @@
 //! A node's data directory: its identity, its exclusive lock and its incarnation number.
 //!
-//! After an unclean stop the node starts with a new incarnation: peers may hold dots (version IDs) that this node's log
-//! has lost, and a dot must never be issued twice. The *clean mark* in the identity file records a clean stop. It is
-//! durably cleared before the node serves, and durably set after everything has stopped. A copied or restored directory
-//! also gets a new incarnation, because the original may still be running with the old one.
+//! After an unclean stop the node starts with a new incarnation: peers may hold dots that this node's log has lost, and
+//! a dot must never be issued twice. The *clean mark* in the identity file records a clean stop. It is durably cleared
+//! before the node serves, and durably set after everything has stopped. A copied or restored directory also gets a new
+//! incarnation, because the original may still be running with the old one.
 
 pub(crate) mod birthmark;
 mod commands;
@@ -40,7 +40,7 @@ pub struct NodeDirOptions {
     /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::relayout()`]
     /// changes it.
     pub shards: u16,
-    /// The storage engine for the shards' catalogues (indexes of key names). Changing it rebuilds the catalogues.
+    /// The storage engine for the shards' catalogues. Changing it rebuilds the catalogues.
     pub engine: Engine,
     /// The base-2 logarithm of the number of virtual nodes in the ring.
     pub vnode_bits: u8,
@@ -143,7 +143,7 @@ impl NodeDir {
     }
 
     /// Durably switches the node to a new incarnation number. This is needed after a shard has lost data, so that no
-    /// dot (version ID) is issued twice.
+    /// dot is issued twice.
     pub fn renew_incarnation(&mut self, unix_seconds: u64) -> Result<u32, DirectoryError> {
         let incarnation = next_incarnation(self.identity.incarnation, unix_seconds);
         self.replace_identity(Identity { incarnation, is_clean: false, ..self.identity.clone() })?;

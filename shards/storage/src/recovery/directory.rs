@@ -1,4 +1,4 @@
-//! Opens a shard's directory: checks its owner, and reads the manifest and the known wounds (ranges with lost data).
+//! Opens a shard's directory: checks its owner, and reads the manifest and the known wounds.
 
 use super::{RecoverOptions, RecoveryReport};
 use crate::checkpoint::write_checkpoint;

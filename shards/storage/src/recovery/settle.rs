@@ -4,9 +4,9 @@
 //! replay has written records to the sorted store.
 //!
 //! If there is damage, all remaining records are written to the sorted store, and the losses are added to the list of
-//! wounds (ranges with lost data). Then the manifest records that no log segment is needed. Only after that are the
-//! damaged segments quarantined and the others removed. After a crash between these steps, recovery finds the same
-//! damage again and counts it only once.
+//! wounds. Then the manifest records that no log segment is needed. Only after that are the damaged segments
+//! quarantined and the others removed. After a crash between these steps, recovery finds the same damage again and
+//! counts it only once.
 
 use super::directory::{Directory, everything};
 use super::replay::Replay;
@@ -77,7 +77,7 @@ pub(super) async fn settle<D: Disk>(
     Ok(Recovered { store, position, manifest, report, values: Default::default() })
 }
 
-/// Durably adds newly found wounds (ranges with lost data) to the shard's list.
+/// Durably adds newly found wounds to the shard's list.
 async fn remember_wounds<D: Disk>(disk: &D, directory: &mut Directory, found: &[Wound]) -> Result<(), StorageError> {
     let before: Wounds = directory.wounds.clone();
     directory.wounds.extend(found.iter().cloned());

@@ -1,8 +1,8 @@
-//! Size-tiered compaction by token range: selects the runs (SSTables) and ranges to merge next. The choice depends only
-//! on the runs' names and sizes, and needs no I/O.
+//! Size-tiered compaction by token range: selects the runs and ranges to merge next. The choice depends only on the
+//! runs' names and sizes, and needs no I/O.
 //!
-//! Each run holds the data of consecutive checkpoints (memtable flushes). Within a token range, runs whose checkpoint
-//! ranges overlap form one *layer*. A merge takes layers that are adjacent in age.
+//! Each run holds the data of consecutive checkpoints. Within a token range, runs whose checkpoint ranges overlap form
+//! one *layer*. A merge takes layers that are adjacent in age.
 //!
 //! A merge always covers the whole token range of its newest input run. Otherwise that run would be merged in several
 //! parts at different times, which would multiply the number of files.
@@ -12,8 +12,8 @@ use super::usage::Weight;
 use crate::limits::RunLimits;
 use std::collections::BTreeSet;
 
-/// The maximum number of input runs (SSTables) that a merge reads at the same time, that is, for any one token. This
-/// bounds memory, because each run being read needs two buffers.
+/// The maximum number of input runs that a merge reads at the same time, that is, for any one token. This bounds
+/// memory, because each run being read needs two buffers.
 const INPUTS_MAX: usize = 64;
 /// The minimum number of bytes that rewriting a run must free to be worthwhile on a full disk.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
@@ -21,18 +21,17 @@ const GAIN_MIN_BYTES: u64 = 64 << 10;
 /// freed. At this limit, compaction rewrites a gigabyte to free four megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
 
-/// A token range of a run (SSTable) that is still live: compaction has not replaced this part of the file.
+/// A token range of a run that is still live: compaction has not replaced this part of the file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
-    /// The age and token range of this live part of a run (SSTable). The age is the range of checkpoints (memtable
-    /// flushes) whose data the run holds.
+    /// The age and token range of this live part of a run. The age is the range of checkpoints whose data the run
+    /// holds.
     pub(super) area: Area,
-    /// The index of the run (SSTable) in the caller's list of runs. It is passed to the `weigh` callback to get the
-    /// run's size.
+    /// The index of the run in the caller's list of runs. It is passed to the `weigh` callback to get the run's size.
     pub(super) run: usize,
-    /// True if the run (SSTable) is partly compacted: a merge has already replaced some of its other token ranges.
+    /// True if the run is partly compacted: a merge has already replaced some of its other token ranges.
     pub(super) is_remainder: bool,
-    /// True if the Bloom filter of the run (SSTable) is not loaded, for lack of memory.
+    /// True if the Bloom filter of the run is not loaded, for lack of memory.
     pub(super) lacks_filter: bool,
     /// True if the run's file is unencrypted although new files are encrypted.
     pub(super) awaits_encryption: bool,
@@ -43,16 +42,15 @@ pub(super) struct Segment {
 /// The reason why a merge is due. Variants are ordered most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Reason {
-    /// The runs (SSTables) to be merged contain only garbage in this token range.
+    /// The runs to be merged contain only garbage in this token range.
     Spent,
-    /// The token range has accumulated many runs (SSTables) of similar size, or a lot of overwritten or expired data.
+    /// The token range has accumulated many runs of similar size, or a lot of overwritten or expired data.
     Tier,
-    /// Too many runs (SSTables) overlap in the token range, although their sizes differ too much for a size-tiered
-    /// merge.
+    /// Too many runs overlap in the token range, although their sizes differ too much for a size-tiered merge.
     Crowded,
     /// The disk is full, and the merge frees space.
     FullDisk,
-    /// The Bloom filters of some runs (SSTables) do not fit in memory, which costs every get an extra disk read.
+    /// The Bloom filters of some runs do not fit in memory, which costs every get an extra disk read.
     Memory,
     Encryption,
     Compression,
@@ -72,9 +70,8 @@ struct Layer {
     weight: Weight,
     /// The maximum number of runs in this layer (group of runs of the same age) that cover any one token.
     depth: usize,
-    /// Set if this layer consists of a single run (SSTable) whose live token range is exactly the range under
-    /// consideration. A layer is a group of runs of the same age. Only a layer with this field set can be the newest
-    /// input of a merge.
+    /// Set if this layer consists of a single run whose live token range is exactly the range under consideration. A
+    /// layer is a group of runs of the same age. Only a layer with this field set can be the newest input of a merge.
     own: Option<Segment>,
 }
 
@@ -127,8 +124,8 @@ pub(super) fn due_merges(
 /// Returns the cost of a merge. Among merges that are due for the same reason, the one with the lowest cost runs first.
 fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     match reason {
-        // Prefer the merge that spans the fewest checkpoints (memtable flushes). That is the lowest tier, to which
-        // checkpoints constantly add files.
+        // Prefer the merge that spans the fewest checkpoints. That is the lowest tier, to which checkpoints constantly
+        // add files.
         Reason::Spent | Reason::Tier => (area.last - area.first).into(),
         Reason::Crowded | Reason::Encryption | Reason::Compression => weight.live,
         // The cost is the number of bytes written per kilobyte freed.
@@ -137,8 +134,8 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     }
 }
 
-/// Groups the runs (SSTables) that overlap `tokens` by age, and returns the groups (*layers*) oldest first. Each run
-/// holds the data of consecutive checkpoints (memtable flushes). Runs whose checkpoint ranges overlap form one layer.
+/// Groups the runs that overlap `tokens` by age, and returns the groups (*layers*) oldest first. Each run holds the
+/// data of consecutive checkpoints. Runs whose checkpoint ranges overlap form one layer.
 fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
     let mut within: Vec<&Segment> =
         segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
@@ -166,9 +163,9 @@ fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens)
     layers
 }
 
-/// Selects the inputs of a size-tiered merge. `stack` lists layers, which are groups of runs (SSTables) of the same
-/// age. Takes as many of the newest layers as possible. Together they must have enough runs, and none may be much
-/// larger than the others.
+/// Selects the inputs of a size-tiered merge. `stack` lists layers, which are groups of runs of the same age. Takes as
+/// many of the newest layers as possible. Together they must have enough runs, and none may be much larger than the
+/// others.
 ///
 /// With this rule, a record is rewritten once each time its run grows ninefold.
 fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
@@ -190,7 +187,7 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
 }
 
 /// Selects the inputs of a merge that reclaims garbage. `stack` lists layers, oldest first; a layer is a group of runs
-/// (SSTables) of the same age. The candidates are the newest layers that are each at least 25 % garbage.
+/// of the same age. The candidates are the newest layers that are each at least 25 % garbage.
 ///
 /// Returns the candidates if any of these holds:
 /// - One candidate is at least half garbage.

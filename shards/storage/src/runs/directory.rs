@@ -1,4 +1,4 @@
-//! Manages the directory of a sorted store: finds the live runs (sorted files), and removes obsolete files.
+//! Manages the directory of a sorted store: finds the live runs, and removes obsolete files.
 
 use super::RunDisk;
 use super::index_files::run_of_index_file;
@@ -16,8 +16,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Lists the live runs (SSTables) on `disk`, each with the token ranges in which compaction has not replaced it.
-/// Overlapping runs are ordered oldest first.
+/// Lists the live runs on `disk`, each with the token ranges in which compaction has not replaced it. Overlapping runs
+/// are ordered oldest first.
 pub(crate) fn live_runs<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
     Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
 }
@@ -28,8 +28,8 @@ fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Toke
     names.into_iter().zip(live).filter(|(_, live)| !live.is_empty()).collect()
 }
 
-/// Opens a consistent snapshot of a store's runs (sorted files), even while another process or thread changes the
-/// directory. While the runs are open they stay readable, and compaction does not punch holes into their files.
+/// Opens a consistent snapshot of a store's runs, even while another process or thread changes the directory. While the
+/// runs are open they stay readable, and compaction does not punch holes into their files.
 pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     let (mut open, mut names) = (BTreeMap::new(), live_runs(disk)?);
     loop {
@@ -55,8 +55,8 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     }
 }
 
-/// Opens the runs (SSTables) in the directory without loading their indexes. Also returns the highest run sequence
-/// number in use. Removes replaced and unfinished files, and quarantines runs that cannot be opened.
+/// Opens the runs in the directory without loading their indexes. Also returns the highest run sequence number in use.
+/// Removes replaced and unfinished files, and quarantines runs that cannot be opened.
 ///
 /// A run is lost if `inventory` lists it, and its file is missing or is another one. The runs that only a lost run
 /// replaces are quarantined and not removed, because they may be the last copy of its data.

@@ -1,5 +1,5 @@
-//! A histogram of how many bytes of a run (sorted file) can be purged at which time. It lets compaction notice many
-//! expired values even if the run also holds a few long-lived ones.
+//! A histogram of how many bytes of a run can be purged at which time. It lets compaction notice many expired values
+//! even if the run also holds a few long-lived ones.
 
 /// The maximum number of buckets in a histogram of purge times. Each bucket holds about the same number of bytes, so at
 /// most 1/64 of the purgeable bytes is noticed late.

@@ -1,5 +1,5 @@
-//! The sparse index of a run (sorted file). It has about one entry, called a *fence*, per page of records. A fence
-//! holds the file offset of a record and 32 bits of that record's token.
+//! The sparse index of a run. It has about one entry, called a *fence*, per page of records. A fence holds the file
+//! offset of a record and 32 bits of that record's token.
 //!
 //! A get finds the last fence at or below the token that it looks for, and reads the file from there up to the next
 //! fence. Tokens are hashes, so 32 of their bits are enough to tell the pages of a run apart, regardless of the length
@@ -13,7 +13,7 @@ use super::name::Tokens;
 use super::record::Spot;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-/// The size of a fence (a sparse index entry), in memory and in a file.
+/// The size of a fence, in memory and in a file.
 pub(super) const FENCE_BYTES: usize = size_of::<Fence>();
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ fn key_of(tokens: Tokens, token: u128) -> u32 {
     ((token - tokens.from) >> shift) as u32
 }
 
-/// Returns the index of the first fence (sparse index entry) whose key is greater than `key`.
+/// Returns the index of the first fence whose key is greater than `key`.
 ///
 /// Keys are evenly distributed, so two steps of interpolation search land within a few fences of the result. That costs
 /// two cache misses, compared with a dozen for a binary search. An exponential search continues from there, which

@@ -1,4 +1,4 @@
-//! The file format of a run (sorted file), apart from the records themselves: summary, directory and footer.
+//! The file format of a run, apart from the records themselves: summary, directory and footer.
 //!
 //! ```text
 //! footer │ records … │ summary: the entries, by stretch │ directory │ directory │ table │ table │ footer
@@ -25,23 +25,22 @@ const MAGIC: [u8; 8] = *b"RONDORUN";
 const VERSION_PLAIN: u16 = 1;
 const VERSION_WITH_TABLE: u16 = 2;
 pub(super) const FOOTER_BYTES: usize = 80;
-/// The encoded size, in bytes, of one row in the block directory of a run (SSTable). Each row locates one block of
-/// keys.
+/// The encoded size, in bytes, of one row in the block directory of a run. Each row locates one block of keys.
 const STRETCH_BYTES: usize = 40;
 
-/// The footer of a run file (SSTable), with the file's metadata and the offsets of its sections.
+/// The footer of a run file, with the file's metadata and the offsets of its sections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footer {
-    /// The store's last LSN just before this run (SSTable) was added. `upto` is the store's last LSN just after the run
-    /// was added.
+    /// The store's last LSN just before this run was added. `upto` is the store's last LSN just after the run was
+    /// added.
     pub(crate) since: Lsn,
     pub(crate) upto: Lsn,
-    /// The file offset of the key index of this run (SSTable). `directory_at` is the offset of the directory that
-    /// locates the blocks of that index.
+    /// The file offset of the key index of this run. `directory_at` is the offset of the directory that locates the
+    /// blocks of that index.
     pub(super) summary_at: u64,
     pub(super) directory_at: u64,
-    /// The number of key blocks in this run (SSTable), each with one row in the block directory. `directory_crc` is the
-    /// checksum of that directory.
+    /// The number of key blocks in this run, each with one row in the block directory. `directory_crc` is the checksum
+    /// of that directory.
     pub(super) stretches: u32,
     pub(super) directory_crc: u32,
     pub(crate) purgeable: Purgeable,
@@ -123,8 +122,8 @@ impl Footer {
     }
 }
 
-/// Locates one *stretch*, a block of consecutive keys in a run (SSTable). It is stored as one row of the run's block
-/// directory. Keys with the same token are never split across blocks.
+/// Locates one *stretch*, a block of consecutive keys in a run. It is stored as one row of the run's block directory.
+/// Keys with the same token are never split across blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stretch {
     pub(crate) token: u128,
@@ -172,13 +171,13 @@ pub(super) fn encode_directory(stretches: &[Stretch]) -> Vec<u8> {
     stretches.iter().flat_map(Stretch::encode).collect()
 }
 
-/// Decodes the block directory of a run (SSTable). Returns `None` if its length or checksum does not match `footer`.
+/// Decodes the block directory of a run. Returns `None` if its length or checksum does not match `footer`.
 pub(super) fn decode_directory(footer: &Footer, bytes: &[u8]) -> Option<Vec<Stretch>> {
     let is_it = bytes.len() == footer.directory_bytes() && rondo_checksum::crc32c(bytes) == footer.directory_crc;
     is_it.then(|| bytes.chunks(STRETCH_BYTES).map(Stretch::decode).collect())
 }
 
-/// Encodes `key` and its index entry, and appends both to `summary`, the key index of a run (SSTable).
+/// Encodes `key` and its index entry, and appends both to `summary`, the key index of a run.
 pub(super) fn write_entry(summary: &mut Vec<u8>, key: &[u8], entry: &Entry) {
     summary.extend_from_slice(&(key.len() as u16).to_le_bytes());
     summary.extend_from_slice(key);

@@ -12,8 +12,8 @@ use crate::filter::{FilterBuilder, RunFilter};
 use crate::planted::{StorageBug, is_planted};
 use rkyv::util::AlignedVec;
 
-/// The name prefix of Bloom filter files. Each is named after its run (SSTable), with this prefix in place of `run-`.
-/// Sparse index files use the prefix `OUTLINE` in the same way.
+/// The name prefix of Bloom filter files. Each is named after its run, with this prefix in place of `run-`. Sparse
+/// index files use the prefix `OUTLINE` in the same way.
 const FILTER: &str = "filter-";
 const OUTLINE: &str = "outline-";
 
@@ -21,7 +21,7 @@ fn name_of(prefix: &str, run: &RunName) -> String {
     run.to_string().replacen(PREFIX, prefix, 1)
 }
 
-/// Returns the names of a run's two index files: the Bloom filter and the outline (sparse index and purge times).
+/// Returns the names of a run's two index files: the Bloom filter and the outline.
 pub(crate) fn index_files(run: &RunName) -> [String; 2] {
     [FILTER, OUTLINE].map(|prefix| name_of(prefix, run))
 }

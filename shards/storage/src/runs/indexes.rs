@@ -17,8 +17,8 @@ use crate::sorted_store::token_at;
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
-    /// Decides which Bloom filters and sparse indexes of the runs (SSTables) to keep in memory, within `bytes_max`
-    /// bytes. Block directories always stay in memory, and count against that limit.
+    /// Decides which Bloom filters and sparse indexes of the runs to keep in memory, within `bytes_max` bytes. Block
+    /// directories always stay in memory, and count against that limit.
     fn residency(&self, bytes_max: usize) -> Vec<Residency> {
         let need = |part: &Part<D>| {
             let (filter, fences) = part.run.index_bytes();
@@ -65,8 +65,8 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Loads the Bloom filter and the sparse index of a run (SSTable), or only the parts that `wanted` selects. The
-    /// returned flag is true if either had to be rebuilt from the run's keys.
+    /// Loads the Bloom filter and the sparse index of a run, or only the parts that `wanted` selects. The returned flag
+    /// is true if either had to be rebuilt from the run's keys.
     fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
         let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
         let mut filter = match wanted.has_filter {
@@ -103,9 +103,8 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Builds the Bloom filter and the outline (sparse index and purge times) of a run from its key index. Both also
-    /// cover keys that belong to other shards. The reason is that shards share these files through hard links after the
-    /// shard count changes.
+    /// Builds the Bloom filter and the outline of a run from its key index. Both also cover keys that belong to other
+    /// shards. The reason is that shards share these files through hard links after the shard count changes.
     fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
         let run = &*part.run;
         let mut filter = FilterBuilder::default();
@@ -134,7 +133,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-/// Returns the narrowest token range that is known to contain all records of this run (SSTable).
+/// Returns the narrowest token range that is known to contain all records of this run.
 fn token_span<D: RunDisk>(part: &Part<D>) -> Tokens {
     let run: &Run<D> = &part.run;
     let (Some(first), Some(last)) = (run.stretches().first(), run.stretches().len().checked_sub(1)) else {

@@ -1,4 +1,4 @@
-//! Determines which runs (sorted files) are live for which tokens, from their file names alone.
+//! Determines which runs are live for which tokens, from their file names alone.
 //!
 //! ```text
 //! position
@@ -39,13 +39,13 @@ use super::name::{Area, RunName, Tokens};
 pub(crate) struct Layout {
     /// The first token of each column, starting with 0. A column is a token range in which the same runs are live.
     starts: Box<[u128]>,
-    /// For each token range in `starts`, the indexes of the runs (SSTables) that are live there, oldest first.
+    /// For each token range in `starts`, the indexes of the runs that are live there, oldest first.
     stacks: Box<[Vec<u32>]>,
 }
 
 impl Layout {
-    /// Computes which runs (SSTables) are live for which tokens. `lost` lists runs whose files are missing. The older
-    /// runs that a lost run had replaced do not become live again, so a lost run leaves a gap in the result.
+    /// Computes which runs are live for which tokens. `lost` lists runs whose files are missing. The older runs that a
+    /// lost run had replaced do not become live again, so a lost run leaves a gap in the result.
     pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
         let all: Vec<&RunName> = names.iter().chain(lost).collect();
         let borders = all.iter().flat_map(|name| [name.area.tokens.from, name.area.tokens.to.wrapping_add(1)]);
@@ -69,7 +69,7 @@ impl Layout {
         Layout { starts: starts.into(), stacks: stacks.into() }
     }
 
-    /// Returns the indexes of the live runs (SSTables) that cover `token`, oldest first.
+    /// Returns the indexes of the live runs that cover `token`, oldest first.
     pub(crate) fn stack(&self, token: u128) -> &[u32] {
         &self.stacks[self.starts.partition_point(|start| *start <= token) - 1]
     }
@@ -99,9 +99,9 @@ impl Layout {
         live
     }
 
-    /// Finds the gaps left by lost run files (SSTables). A gap is a token range in which the data of some checkpoints
-    /// (memtable flushes) is missing. `last` is the number of the newest checkpoint. Each gap is returned with the
-    /// index of the next newer run, if there is one.
+    /// Finds the gaps left by lost run files. A gap is a token range in which the data of some checkpoints
+    /// is missing. `last` is the number of the newest checkpoint. Each gap is returned with the index of the next newer
+    /// run, if there is one.
     pub(crate) fn gaps(&self, area_of: impl Fn(u32) -> Area, last: u32) -> Vec<(Area, Option<u32>)> {
         let mut gaps: Vec<(Area, Option<u32>)> = Vec::new();
         for (tokens, stack) in self.columns() {

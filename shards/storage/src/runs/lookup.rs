@@ -15,14 +15,14 @@ use std::io;
 
 pub(super) struct Lookup<'a, D: RunDisk> {
     run_set: &'a RunSet<D>,
-    /// One read cursor for each run (SSTable) searched so far. Keys are looked up in ascending order, so a cursor is
-    /// dropped once they are past its run's token range.
+    /// One read cursor for each run searched so far. Keys are looked up in ascending order, so a cursor is dropped once
+    /// they are past its run's token range.
     cursors: Vec<Cursor>,
 }
 
 /// The read position in one run.
 struct Cursor {
-    /// The index of the run (sorted file) in the store's list of runs.
+    /// The index of the run in the store's list of runs.
     run: usize,
     /// The number of the currently loaded block of the run's key index; `None` before the first read.
     stretch: Option<usize>,
@@ -54,8 +54,8 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
         Lookup { run_set, cursors: Vec::new() }
     }
 
-    /// Finds the newest index entry of `key`, and returns it with the run (SSTable) that holds it. Skips a run if
-    /// `is_wanted` returns false for its token range and age.
+    /// Finds the newest index entry of `key`, and returns it with the run that holds it. Skips a run if `is_wanted`
+    /// returns false for its token range and age.
     pub(super) fn find(
         &mut self,
         key: &[u8],

@@ -53,8 +53,8 @@ impl<D: RunDisk> StoreState<D> {
         horizon: u64,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
-        // Records overwritten in newer runs (SSTables) can only be found by an expensive lookup of each key. Drop them
-        // only if enough of the data is garbage, the disk is full, or each record would be compressed or expanded.
+        // Records overwritten in newer runs can only be found by an expensive lookup of each key. Drop them only if
+        // enough of the data is garbage, the disk is full, or each record would be compressed or expanded.
         let drops_replaced =
             weight.total() <= 8 * weight.dead || matches!(reason, Reason::FullDisk | Reason::Compression);
         let ahead_bytes = self.signal.piece_bytes().map_or(MERGE_AHEAD_BYTES, |bytes| bytes.min(MERGE_AHEAD_BYTES));
@@ -87,7 +87,7 @@ impl<D: RunDisk> StoreState<D> {
                     && !is_planted(StorageBug::PurgeUncoversOlder)
                 {
                     probe::reach(Probe::MergeKeepsRemoval);
-                    // Keep a tombstone while an older run (SSTable) still has the key, or the old value would reappear.
+                    // Keep a tombstone while an older run still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 }
             }
@@ -142,9 +142,9 @@ pub(super) fn copy_record<D: RunDisk>(
     }
 }
 
-/// Returns the LSN range (`since`, `upto`) of a new run (SSTable) that replaces the runs in `area`. The range is stored
-/// in the new run's footer. `since` is the store's last LSN before the replaced runs were added, and `upto` is its last
-/// LSN afterwards.
+/// Returns the LSN range (`since`, `upto`) of a new run that replaces the runs in `area`. The range is stored in the
+/// new run's footer. `since` is the store's last LSN before the replaced runs were added, and `upto` is its last LSN
+/// afterwards.
 pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! K-way merge over the key indexes of several runs (SSTables). Yields the newest entry of each key, in token order.
+//! K-way merge over the key indexes of several runs. Yields the newest entry of each key, in token order.
 
 use super::RunDisk;
 use super::format::{entries, read_entry};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
 use std::sync::Arc;
 
-/// An input of a merge: a run (sorted file), and the token ranges to read from it, in ascending order.
+/// An input of a merge: a run, and the token ranges to read from it, in ascending order.
 pub(crate) struct Source<D: RunDisk> {
     pub(crate) run: Arc<Run<D>>,
     pub(crate) tokens: Vec<Tokens>,
@@ -43,11 +43,11 @@ pub(crate) struct Newest {
     source: usize,
 }
 
-/// The two read-ahead buffers of one run (sorted file): one for its key index, and one for its records.
+/// The two read-ahead buffers of one run: one for its key index, and one for its records.
 type RunBuffers = (ReadAhead, ReadAhead);
 
-/// The read-ahead buffers of a k-way merge, keyed by the sequence number of each input run (SSTable). A paged scan
-/// reuses them for its next page.
+/// The read-ahead buffers of a k-way merge, keyed by the sequence number of each input run. A paged scan reuses them
+/// for its next page.
 #[derive(Debug, Default)]
 pub(super) struct Buffers(BTreeMap<u32, RunBuffers>);
 

@@ -2,8 +2,8 @@
 //!
 //! A checkpoint adds a run for the whole ring. Compaction merges runs of similar age, and cuts large results into
 //! pieces that each cover a range of tokens. In memory each run has a filter, which tells whether it may have a key,
-//! and fences (a sparse index), which tell where to read. The fences are saved in an *outline* file. If filter and
-//! fences cannot answer a get reliably, the store thread searches the run's *summary*, its complete key index.
+//! and fences, which tell where to read. The fences are saved in an *outline* file. If filter and fences cannot answer
+//! a get reliably, the store thread searches the run's *summary*, its complete key index.
 //!
 //! ```text
 //! checkpoint ─► a new run with its filter and outline, synced, renamed

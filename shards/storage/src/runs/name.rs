@@ -1,4 +1,4 @@
-//! The file name of a run (sorted file), which encodes the run's age and the token range that it covers.
+//! The file name of a run, which encodes the run's age and the token range that it covers.
 //!
 //! ```text
 //! run-FIRST-LAST-NUMBER[-BITS-OF-REST-UPTO][.FROM-TO]
@@ -19,7 +19,7 @@ use core::fmt;
 
 /// The name prefix of files that are still being written.
 pub(super) const NEW: &str = "new-";
-/// The file name prefix of runs (SSTables).
+/// The file name prefix of runs.
 pub(super) const PREFIX: &str = "run-";
 
 /// A range of tokens, both ends included.
@@ -54,20 +54,19 @@ impl Tokens {
     }
 }
 
-/// The data that a run (SSTable) or a merge covers: a token range and an age range. Age is measured in *positions*, the
-/// sequence numbers of checkpoints (memtable flushes).
+/// The data that a run or a merge covers: a token range and an age range. Age is measured in *positions*, the sequence
+/// numbers of checkpoints.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Area {
-    /// The sequence number of the oldest checkpoint (memtable flush) covered. These numbers are called *positions*.
-    /// They start at 1, and order the runs (SSTables) by age.
+    /// The sequence number of the oldest checkpoint covered. These numbers are called *positions*. They start at 1, and
+    /// order the runs by age.
     pub(crate) first: u32,
     pub(crate) last: u32,
     pub(crate) tokens: Tokens,
 }
 
 impl Area {
-    /// Returns the area that a single checkpoint (memtable flush) covers: all tokens, and only the checkpoint number
-    /// `position`.
+    /// Returns the area that a single checkpoint covers: all tokens, and only the checkpoint number `position`.
     pub(crate) fn at(position: u32) -> Area {
         Area { first: position, last: position, tokens: Tokens::ALL }
     }
@@ -76,20 +75,20 @@ impl Area {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RunName {
     pub(crate) area: Area,
-    /// The sequence number of the run (SSTable), unique in its store. Where two runs overlap in both token range and
-    /// age, the one with the higher number replaces the other.
+    /// The sequence number of the run, unique in its store. Where two runs overlap in both token range and age, the one
+    /// with the higher number replaces the other.
     pub(crate) number: u32,
-    /// Set if the run (SSTable) was written before the node's shard count changed, and can hold keys of other shards.
-    /// Says which part of the file belongs to this shard.
+    /// Set if the run was written before the node's shard count changed, and can hold keys of other shards. Says which
+    /// part of the file belongs to this shard.
     pub(crate) shared: Option<Shared>,
 }
 
-/// Describes which part of a run (sorted file) belongs to this shard, when several shards share the file.
+/// Describes which part of a run belongs to this shard, when several shards share the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shared {
     pub(crate) share: Share,
-    /// This store's last LSN at the time when it took over the shared run (SSTable). It overrides the LSN in the run's
-    /// footer, which belongs to the log of the shard that wrote the file.
+    /// This store's last LSN at the time when it took over the shared run. It overrides the LSN in the run's footer,
+    /// which belongs to the log of the shard that wrote the file.
     pub(crate) upto: Lsn,
 }
 
@@ -105,8 +104,8 @@ impl fmt::Display for RunName {
 }
 
 impl RunName {
-    /// Returns the name of a run (SSTable) that covers all tokens and holds only checkpoint number `position`.
-    /// `position` is also used as the run's sequence number.
+    /// Returns the name of a run that covers all tokens and holds only checkpoint number `position`. `position` is also
+    /// used as the run's sequence number.
     pub(crate) fn at(position: u32) -> RunName {
         RunName { area: Area::at(position), number: position, shared: None }
     }

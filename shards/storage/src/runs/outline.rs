@@ -1,5 +1,5 @@
-//! The outline of a run, and its file format. An outline holds the run's fences (sparse index) and a histogram of the
-//! times at which its objects can be purged.
+//! The outline of a run, and its file format. An outline holds the run's fences and a histogram of the times at which
+//! its objects can be purged.
 //!
 //! ```text
 //!  0  "RONDOOUT" | u16 version | u16 buckets | u32 fences | u64 identity of the run | u64 end of the records
@@ -19,7 +19,7 @@ const BUCKET_BYTES: usize = 24;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Outline {
-    /// The hash that identifies the run (SSTable) for which this sparse index was built.
+    /// The hash that identifies the run for which this sparse index was built.
     pub(super) run: u64,
     pub(super) fences: Fences,
     pub(super) expiry: Expiry,
@@ -79,7 +79,7 @@ impl Outline {
     }
 }
 
-/// Builds a run's outline (sparse index and purge-time histogram) from the run's entries, added in sorted order.
+/// Builds a run's outline from the run's entries, added in sorted order.
 pub(super) struct OutlineBuilder {
     fences: FenceBuilder,
     purgeable: Vec<(u64, u32)>,
@@ -101,8 +101,8 @@ impl OutlineBuilder {
         self.fences.skip();
     }
 
-    /// Completes the outline, which holds the sparse index and purge times of a run (SSTable). `run` is the hash that
-    /// identifies the run, and `summary_at` is the file offset of its key index.
+    /// Completes the outline, which holds the sparse index and purge times of a run. `run` is the hash that identifies
+    /// the run, and `summary_at` is the file offset of its key index.
     pub(super) fn finish(self, run: u64, summary_at: u64) -> Outline {
         Outline { run, fences: self.fences.finish(summary_at), expiry: Expiry::of(self.purgeable) }
     }

@@ -39,8 +39,8 @@ impl PageBuffers {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Reads one page of a scan. Merges the runs (SSTables) that may have records newer than the LSN `since`, and
-    /// passes the merge to `read`. `read` returns the token at which the next page begins.
+    /// Reads one page of a scan. Merges the runs that may have records newer than the LSN `since`, and passes the merge
+    /// to `read`. `read` returns the token at which the next page begins.
     fn read_page(
         &self,
         buffers: &PageBuffers,

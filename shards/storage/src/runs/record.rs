@@ -1,4 +1,4 @@
-//! Encoding of the records in a run (sorted file), and of the entries in the run's key index.
+//! Encoding of the records in a run, and of the entries in the run's key index.
 //!
 //! A record contains its key, its LSN and a checksum over everything, so a read at a wrong offset is detected. An index
 //! entry gives the position and kind of a record, without the object.

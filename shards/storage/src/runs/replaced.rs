@@ -22,7 +22,7 @@ pub(crate) const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
 /// has an error of about 4 %.
 const SAMPLE_RECORDS: u64 = 512;
 
-/// Maps the file name of each run (SSTable) to its garbage: the bytes of records that newer runs have overwritten.
+/// Maps the file name of each run to its garbage: the bytes of records that newer runs have overwritten.
 pub(super) type Replaced = BTreeMap<String, u64>;
 
 /// Reads the saved counts of superseded bytes per run. Returns an empty map if the file is missing or damaged.
@@ -35,8 +35,7 @@ pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Updates, for each run (SSTable) in `run_set`, the estimates of how many bytes are live and how many have been
-    /// overwritten.
+    /// Updates, for each run in `run_set`, the estimates of how many bytes are live and how many have been overwritten.
     pub(super) fn count_replaced(&self, run_set: &RunSet<D>) -> io::Result<()> {
         run_set.parts.iter().try_for_each(|part| part.run.measure(&part.live))?;
         for part in run_set.parts.iter().filter(|part| !part.run.usage().is_counted) {
@@ -80,8 +79,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(())
     }
 
-    /// Saves how many bytes of each run (SSTable) have been overwritten, for the next startup. If saving fails, the
-    /// next startup counts them again.
+    /// Saves how many bytes of each run have been overwritten, for the next startup. If saving fails, the next startup
+    /// counts them again.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();

@@ -1,6 +1,6 @@
 //! Decides which Bloom filters and sparse indexes stay in memory when not all of them fit.
 //!
-//! The store drops the following in this order, for one run (SSTable) at a time:
+//! The store drops the following in this order, for one run at a time:
 //! 1. The filters of the oldest runs. Only a get of an absent key then costs an extra read.
 //! 2. Every second sparse index entry, up to [`THINNING_MAX`] times. Each get then reads more bytes.
 //! 3. The other filters, oldest first. Each dropped filter adds a read to gets of older keys, until compaction merges
@@ -9,16 +9,15 @@
 
 use super::fences::FENCE_BYTES;
 
-/// The maximum number of times that a run's fences (sparse index) are halved to save memory. At this limit a get reads
-/// about 64 KiB.
+/// The maximum number of times that a run's fences are halved to save memory. At this limit a get reads about 64 KiB.
 const THINNING_MAX: u8 = 4;
 
-/// The memory, in bytes, that a run needs to load its whole filter and all of its fences (sparse index).
+/// The memory, in bytes, that a run needs to load its whole filter and all of its fences.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct IndexNeed {
     pub(super) filter: usize,
     pub(super) fences: usize,
-    /// True if no older run (SSTable) covers this run's token range.
+    /// True if no older run covers this run's token range.
     pub(super) is_oldest: bool,
 }
 
@@ -38,7 +37,7 @@ impl Residency {
 }
 
 /// Decides which Bloom filters and sparse indexes stay in memory, within `bytes_max` bytes. `needs` has one element per
-/// run (SSTable), oldest first.
+/// run, oldest first.
 pub(super) fn fit(needs: &[IndexNeed], bytes_max: usize) -> Vec<Residency> {
     let mut plan = vec![Residency { has_filter: true, thinning: Some(0) }; needs.len()];
     let mut bytes: usize = needs.iter().map(|need| need.filter + need.fences).sum();

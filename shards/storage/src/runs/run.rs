@@ -32,7 +32,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 /// The minimum size of an entry in a run's summary (key index), in bytes.
 const ENTRY_BYTES_MIN: u64 = 48;
 
-/// An open run file (SSTable), with its verified footer and block directory.
+/// An open run file, with its verified footer and block directory.
 pub(crate) struct RunContent<D: Disk> {
     pub(super) file: D::File,
     pub(super) footer: Footer,
@@ -50,8 +50,8 @@ pub(crate) struct Run<D: RunDisk> {
     stretches: Box<[Stretch]>,
     /// The hash that identifies this run, computed from its footer and directory. See [`identity_of`].
     pub(super) identity: u64,
-    /// The memory that the Bloom filter of this run (SSTable) needs, in bytes. `fence_bytes` is the same for its sparse
-    /// index. Both are estimates until the indexes are first loaded.
+    /// The memory that the Bloom filter of this run needs, in bytes. `fence_bytes` is the same for its sparse index.
+    /// Both are estimates until the indexes are first loaded.
     filter_bytes: AtomicUsize,
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
@@ -81,8 +81,8 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Opens the run (SSTable) `name` from the file called `label`. The file has two copies of its footer, of its
-    /// block directory and of its dictionary table, and one intact copy of each suffices.
+    /// Opens the run `name` from the file called `label`. The file has two copies of its footer, of its block directory
+    /// and of its dictionary table, and one intact copy of each suffices.
     ///
     /// # Errors
     /// `InvalidData` if there is no intact copy, and `Unsupported` if the file has another format version. Other errors

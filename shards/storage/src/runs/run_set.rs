@@ -1,5 +1,5 @@
-//! An immutable snapshot of a store's set of runs (SSTables). Each change creates a new snapshot, and readers keep
-//! using the one that they hold.
+//! An immutable snapshot of a store's set of runs. Each change creates a new snapshot, and readers keep using the one
+//! that they hold.
 
 use super::RunDisk;
 use super::fences::Fences;
@@ -36,24 +36,24 @@ impl RunIndex {
     }
 }
 
-/// One run (SSTable) in a snapshot of the store. Also holds the run's in-memory index, and the token ranges in which
-/// compaction has not replaced it.
+/// One run in a snapshot of the store. Also holds the run's in-memory index, and the token ranges in which compaction
+/// has not replaced it.
 pub(super) struct Part<D: RunDisk> {
     pub(super) run: Arc<Run<D>>,
-    /// The token ranges in which compaction has not replaced this run (SSTable). Sorted, and never empty.
+    /// The token ranges in which compaction has not replaced this run. Sorted, and never empty.
     pub(super) live: Vec<Tokens>,
     pub(super) index: RunIndex,
 }
 
 impl<D: RunDisk> Part<D> {
-    /// True if this run (SSTable) is still live, that is, not replaced by compaction, for any token in `tokens`.
+    /// True if this run is still live, that is, not replaced by compaction, for any token in `tokens`.
     pub(super) fn counts_in(&self, tokens: Tokens) -> bool {
         let next = self.live.get(self.live.partition_point(|live| live.to < tokens.from));
         next.is_some_and(|live| live.from <= tokens.to)
     }
 
-    /// Predicts the token ranges in which this run (SSTable) stays live once a new run is added. `area` is the age and
-    /// token range of the new run.
+    /// Predicts the token ranges in which this run stays live once a new run is added. `area` is the age and token
+    /// range of the new run.
     fn live_after(&self, area: Area) -> Vec<Tokens> {
         let own = self.run.name.area;
         if own.first < area.first || area.last < own.last {
@@ -62,8 +62,8 @@ impl<D: RunDisk> Part<D> {
         self.live.iter().flat_map(|live| live.without(&[area.tokens])).collect()
     }
 
-    /// Returns this run (SSTable) as an input for a k-way merge. The input is limited to those parts of `ranges` in
-    /// which the run is live. `ranges` must be sorted.
+    /// Returns this run as an input for a k-way merge. The input is limited to those parts of `ranges` in which the run
+    /// is live. `ranges` must be sorted.
     pub(super) fn source(&self, ranges: &[Tokens]) -> Source<D> {
         let within = |range: &Tokens| self.live.iter().filter_map(|live| live.and(*range)).collect::<Vec<_>>();
         Source { run: self.run.clone(), tokens: ranges.iter().flat_map(within).collect() }
@@ -71,15 +71,13 @@ impl<D: RunDisk> Part<D> {
 }
 
 pub(super) struct RunSet<D: RunDisk> {
-    /// The live runs (SSTables). Runs with overlapping token ranges are ordered oldest first.
+    /// The live runs. Runs with overlapping token ranges are ordered oldest first.
     pub(super) parts: Vec<Part<D>>,
-    /// The names of the runs (SSTables) whose files are missing. Each stays listed until an empty run fills the gap
-    /// that it left.
+    /// The names of the runs whose files are missing. Each stays listed until an empty run fills the gap that it left.
     pub(super) lost: Vec<RunName>,
-    /// Maps each token range to the runs (SSTables) that are live in it, as indexes into `parts`.
+    /// Maps each token range to the runs that are live in it, as indexes into `parts`.
     pub(super) layout: Arc<Layout>,
-    /// The Bloom filters and sparse indexes of all runs (SSTables) in this set. The shard's thread uses this view to
-    /// serve gets.
+    /// The Bloom filters and sparse indexes of all runs in this set. The shard's thread uses this view to serve gets.
     pub(super) view: KeyFilter,
 }
 
@@ -150,8 +148,8 @@ impl<D: RunDisk> RunSet<D> {
         next
     }
 
-    /// Returns the token ranges in which compaction has not replaced the run (SSTable) `name`. Empty if that run is not
-    /// in the set.
+    /// Returns the token ranges in which compaction has not replaced the run `name`. Empty if that run is not in the
+    /// set.
     fn live_tokens(&self, name: RunName) -> &[Tokens] {
         let order = |name: RunName| (name.area.last, name.number);
         match self.parts.binary_search_by_key(&order(name), |part| order(part.run.name)) {
@@ -160,8 +158,8 @@ impl<D: RunDisk> RunSet<D> {
         }
     }
 
-    /// Returns a copy of the set in which some runs (SSTables) have new in-memory indexes. `changed` pairs a run's
-    /// sequence number with its new index.
+    /// Returns a copy of the set in which some runs have new in-memory indexes. `changed` pairs a run's sequence number
+    /// with its new index.
     pub(super) fn with_indexes(&self, changed: Vec<(u32, RunIndex)>) -> RunSet<D> {
         let mut changed: BTreeMap<u32, RunIndex> = changed.into_iter().collect();
         let part = |Part { run, live, index }: &Part<D>| Part {
@@ -173,18 +171,17 @@ impl<D: RunDisk> RunSet<D> {
         RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation())
     }
 
-    /// Returns the sequence number of the newest checkpoint (memtable flush) that any run covers, or 0 if there are no
-    /// runs.
+    /// Returns the sequence number of the newest checkpoint that any run covers, or 0 if there are no runs.
     pub(super) fn last_position(&self) -> u32 {
         self.parts.iter().map(|part| &part.run.name).chain(&self.lost).map(|name| name.area.last).max().unwrap_or(0)
     }
 
-    /// The highest LSN that has been flushed to the runs (SSTables). All records up to it are durable there.
+    /// The highest LSN that has been flushed to the runs. All records up to it are durable there.
     pub(super) fn upto(&self) -> Lsn {
         self.parts.iter().map(|part| part.run.footer().upto).max().unwrap_or_default()
     }
 
-    /// Returns the gaps left by lost run files (SSTables). Each gap gives the age and token range of the missing data,
+    /// Returns the gaps left by lost run files. Each gap gives the age and token range of the missing data,
     /// and the highest LSN that may be missing.
     pub(super) fn gaps(&self) -> Vec<(Area, Lsn)> {
         let run = |index: u32| &self.parts[index as usize].run;

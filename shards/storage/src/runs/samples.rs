@@ -125,7 +125,7 @@ pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(written)
 }
 
-/// Returns an encoded sample outline, with a few fences (sparse index entries) and purge-time buckets.
+/// Returns an encoded sample outline, with a few fences and purge-time buckets.
 pub(crate) fn outline() -> Vec<u8> {
     let mut outline = OutlineBuilder::new(Tokens { from: 1 << 100, to: 9 << 100 });
     for key in 1..=9 {

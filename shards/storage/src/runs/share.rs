@@ -1,4 +1,4 @@
-//! Determines which keys belong to a shard when several shards share a run (SSTable).
+//! Determines which keys belong to a shard when several shards share a run.
 //!
 //! Virtual nodes are assigned to a node's shards round-robin. When the number of shards changes, the runs are not
 //! rewritten. Instead, each new shard gets hard links to them. The link names say which virtual nodes belong to the
@@ -16,8 +16,8 @@ pub(crate) fn shard_of(token: u128, vnode_bits: u8, shards: u16) -> u16 {
 /// The maximum number of virtual nodes in a ring.
 const VNODES_MAX: u32 = 1 << 16;
 
-/// The virtual nodes that one shard owns in a run (SSTable) shared by several shards. They are those for which
-/// `vnode % of == rest`.
+/// The virtual nodes that one shard owns in a run shared by several shards. They are those for which `vnode % of ==
+/// rest`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Share {
     /// The ring has `2^vnode_bits` virtual nodes. This field ranges from 1 to 16.

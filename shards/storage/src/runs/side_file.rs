@@ -1,5 +1,5 @@
-//! Reads and writes the auxiliary files stored next to the runs (SSTables), such as Bloom filters. These files can be
-//! rebuilt, and each is written and read as a whole.
+//! Reads and writes the auxiliary files stored next to the runs, such as Bloom filters. These files can be rebuilt, and
+//! each is written and read as a whole.
 
 use super::RunDisk;
 use super::name::NEW;

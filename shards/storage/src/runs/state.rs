@@ -46,7 +46,7 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) index_bytes_max: usize,
     run_set: Mutex<Arc<RunSet<D>>>,
     retired: Mutex<Retired<D>>,
-    /// The last sequence number assigned to a run (SSTable). The mutex also serializes all changes to the set of runs.
+    /// The last sequence number assigned to a run. The mutex also serializes all changes to the set of runs.
     changing: Mutex<u32>,
     pub(super) signal: CompactionSignal,
     /// The total size in bytes of all runs written since the store was opened.
@@ -71,20 +71,20 @@ pub(super) struct StoreState<D: RunDisk> {
 struct Retired<D: RunDisk> {
     /// Earlier snapshots of the run set, oldest first.
     sets: Vec<Arc<RunSet<D>>>,
-    /// Runs (SSTables) that have been replaced, but that readers may still be using.
+    /// Runs that have been replaced, but that readers may still be using.
     runs: Vec<Arc<Run<D>>>,
 }
 
-/// Says whether a new run (SSTable) adds to the store's existing runs or replaces some of them.
+/// Says whether a new run adds to the store's existing runs or replaces some of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Placement {
-    /// The new run (SSTable) adds records on top of all existing runs, and replaces none of them.
+    /// The new run adds records on top of all existing runs, and replaces none of them.
     Newest,
-    /// The new run (SSTable) is the output of a compaction. It replaces the runs in the given age and token range,
-    /// without changing the store's content.
+    /// The new run is the output of a compaction. It replaces the runs in the given age and token range, without
+    /// changing the store's content.
     Merged(Area),
-    /// The new run (SSTable) replaces the runs in the given age and token range, and changes the store's content, as in
-    /// an import.
+    /// The new run replaces the runs in the given age and token range, and changes the store's content, as in an
+    /// import.
     Rewritten(Area),
 }
 
@@ -93,8 +93,8 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Opens the runs (SSTables) on `disk`. `device` limits the rate of checkpoints and compaction; it is `None` if
-    /// compaction has no thread of its own. `home` is the directory that holds the inventory.
+    /// Opens the runs on `disk`. `device` limits the rate of checkpoints and compaction; it is `None` if compaction has
+    /// no thread of its own. `home` is the directory that holds the inventory.
     pub(super) fn open(
         disk: D,
         home: D,
@@ -164,8 +164,8 @@ impl<D: RunDisk> StoreState<D> {
         self.signal.spend(if self.is_full() { 0 } else { bytes })
     }
 
-    /// Reads the record of `key` by searching the full key indexes of the runs (SSTables). Returns `None` if the key is
-    /// absent or removed.
+    /// Reads the record of `key` by searching the full key indexes of the runs. Returns `None` if the key is absent or
+    /// removed.
     ///
     /// # Errors
     /// `InvalidData` if the record exists but is damaged.
@@ -196,9 +196,9 @@ impl<D: RunDisk> StoreState<D> {
         self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Publishes a finished run (SSTable) by renaming the temporary file `name`. `base` is the snapshot of the store
-    /// from which the run was built. Returns `None` and changes nothing if the runs to be replaced have changed since
-    /// that snapshot.
+    /// Publishes a finished run by renaming the temporary file `name`. `base` is the snapshot of the store from which
+    /// the run was built. Returns `None` and changes nothing if the runs to be replaced have changed since that
+    /// snapshot.
     pub(super) fn place(
         &self,
         name: &str,
@@ -269,9 +269,8 @@ impl<D: RunDisk> StoreState<D> {
         retired.sets.push(before);
     }
 
-    /// Frees the disk space of compacted runs (SSTables) once no reader needs them. Closes the fully replaced runs, and
-    /// punches holes over the replaced parts of the others. Returns false if a reader still holds an old run or
-    /// snapshot.
+    /// Frees the disk space of compacted runs once no reader needs them. Closes the fully replaced runs, and punches
+    /// holes over the replaced parts of the others. Returns false if a reader still holds an old run or snapshot.
     pub(super) fn release(&self) -> bool {
         let (oldest, is_done, unused) = {
             let _changing = self.change();
@@ -311,8 +310,8 @@ impl<D: RunDisk> StoreState<D> {
         outcome
     }
 
-    /// Lets compaction continue after a data loss. Replaces each lost run (SSTable) with an empty one, and allows
-    /// merges to skip unreadable ranges. Call this once the shard has recorded all data losses.
+    /// Lets compaction continue after a data loss. Replaces each lost run with an empty one, and allows merges to skip
+    /// unreadable ranges. Call this once the shard has recorded all data losses.
     pub(super) fn forget_losses(&self) -> io::Result<()> {
         const NAME: &str = "new-gap";
         lock(&self.unreadable).iter_mut().for_each(|(_, is_recorded)| *is_recorded = true);

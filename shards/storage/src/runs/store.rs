@@ -1,5 +1,5 @@
-//! Defines [`RunStore`], through which the rest of the storage crate accesses the runs (sorted files). Also runs the
-//! compaction thread.
+//! Defines [`RunStore`], through which the rest of the storage crate accesses the runs. Also runs the compaction
+//! thread.
 
 use super::RunDisk;
 use super::compaction::Compacted;
@@ -41,7 +41,7 @@ const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// The delay before compaction is retried after an error or a lack of disk space. Other processes may free space in the
 /// meantime.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// The temporary name of the file that a checkpoint (memtable flush) is writing.
+/// The temporary name of the file that a checkpoint is writing.
 const NEW_RUN: &str = "new-run";
 
 /// The sorted store of one shard.
@@ -55,7 +55,7 @@ pub struct RunStore<D: RunDisk = StdDisk> {
 
 impl RunStore {
     /// Opens or creates the store in the directory `path`, and starts its compaction thread. Reads only the metadata
-    /// and indexes of the runs (SSTables), not their records.
+    /// and indexes of the runs, not their records.
     pub fn open(path: &Path, config: &StoreConfig) -> Result<RunStore, SortedStoreError> {
         let name: Arc<str> = path.display().to_string().into();
         let failed = |error: io::Error| SortedStoreError::failed(&name, &error);
@@ -135,7 +135,7 @@ impl<D: RunDisk> RunStore<D> {
         names
     }
 
-    /// Returns the live runs (SSTables) as inputs for a k-way merge, which a backup reads.
+    /// Returns the live runs as inputs for a k-way merge, which a backup reads.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sources(&self) -> Vec<super::Source<D>> {
         self.state.run_set().parts.iter().map(|part| part.source(&[Tokens::ALL])).collect()
@@ -338,8 +338,8 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.state.recheck_tables();
     }
 
-    /// Reports missing runs (SSTables) and unreadable token ranges as lost data. The keys of a missing run are unknown,
-    /// so its whole token range is reported.
+    /// Reports missing runs and unreadable token ranges as lost data. The keys of a missing run are unknown, so its
+    /// whole token range is reported.
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is missing, was replaced, or has a damaged header and footer";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());

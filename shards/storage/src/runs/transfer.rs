@@ -77,8 +77,8 @@ impl<D: RunDisk> StoreState<D> {
         // large as the data already stored in the range.
         if self.limits.piece_bytes / 64 <= bytes && stored_bytes(&self.run_set(), tokens) <= bytes {
             if self.run_set().parts.is_empty() {
-                // Every token must be covered by a run (SSTable) for checkpoint 1, or the gap would look like a lost
-                // file. In an empty store, first add an empty run that covers all tokens.
+                // Every token must be covered by a run for checkpoint 1, or the gap would look like a lost file. In an
+                // empty store, first add an empty run that covers all tokens.
                 self.write_run(NEW_RANGE, |writer| self.add(NEW_RANGE, writer, Lsn(0)))?;
             }
             return self.rewrite(tokens, &[tokens], records);
@@ -125,8 +125,8 @@ impl<D: RunDisk> StoreState<D> {
         groups.into_iter().try_for_each(|(group, _)| self.rewrite(group, &group.without(&ranges), &[]))
     }
 
-    /// Rewrites the token range `tokens` as a single run (SSTable). Existing records survive only if they are within
-    /// `kept`. The `imported` records are added, unless their key already has an object.
+    /// Rewrites the token range `tokens` as a single run. Existing records survive only if they are within `kept`. The
+    /// `imported` records are added, unless their key already has an object.
     fn rewrite(&self, tokens: Tokens, kept: &[Tokens], imported: &[Record]) -> io::Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();

@@ -15,13 +15,13 @@ const PAGE: u64 = PAGE_BYTES as u64;
 
 #[derive(Clone, Debug)]
 pub(super) struct Usage {
-    /// The token ranges in which compaction has not replaced this run (SSTable). Each comes with the byte range of its
-    /// records in the file.
+    /// The token ranges in which compaction has not replaced this run. Each comes with the byte range of its records in
+    /// the file.
     extents: Vec<(Tokens, Range<u64>)>,
     /// The estimated bytes of this run's records that newer runs have superseded.
     pub(super) dead_bytes: u64,
-    /// True once this run (SSTable) is included in the garbage estimates. The records that it overwrites have then been
-    /// added to the `dead_bytes` of older runs.
+    /// True once this run is included in the garbage estimates. The records that it overwrites have then been added to
+    /// the `dead_bytes` of older runs.
     pub(super) is_counted: bool,
     /// The token ranges whose records are still on disk. The rest of the file's records have been freed by punching
     /// holes.
@@ -65,9 +65,9 @@ fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
 }
 
 impl<D: RunDisk> Run<D> {
-    /// Updates the space accounting of this run (SSTable) after compaction has replaced part of it. `live` lists the
-    /// remaining token ranges, whose byte ranges are looked up. The garbage estimate shrinks in proportion, assuming
-    /// that garbage is evenly distributed.
+    /// Updates the space accounting of this run after compaction has replaced part of it. `live` lists the remaining
+    /// token ranges, whose byte ranges are looked up. The garbage estimate shrinks in proportion, assuming that garbage
+    /// is evenly distributed.
     pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();
@@ -117,8 +117,8 @@ impl<D: RunDisk> Run<D> {
         start + (part * self.records_at(at + 1).saturating_sub(start) as f64) as u64
     }
 
-    /// Estimates the live bytes and the garbage bytes of this run (SSTable) within `tokens`. Ignores token ranges that
-    /// compaction has already replaced.
+    /// Estimates the live bytes and the garbage bytes of this run within `tokens`. Ignores token ranges that compaction
+    /// has already replaced.
     pub(super) fn weight(&self, tokens: Tokens, horizon: u64) -> Weight {
         let usage = self.usage();
         let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.to < tokens.from)..];

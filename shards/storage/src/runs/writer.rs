@@ -1,4 +1,4 @@
-//! Writes one run (sorted file), from its first record to its footer.
+//! Writes one run, from its first record to its footer.
 //!
 //! The file has a temporary name until all of it is durable. A writer that is dropped before it finishes leaves the
 //! file behind, and the next writer replaces it.
@@ -92,9 +92,8 @@ impl<D: RunDisk> RunWriter<D> {
         RunWriter { compressor, ..self }
     }
 
-    /// Gives the run (SSTable) a smaller, less precise Bloom filter, because it is the oldest run for its tokens.
-    /// Lookups search the oldest run last. A false positive there costs an extra read only for a key that does not
-    /// exist.
+    /// Gives the run a smaller, less precise Bloom filter, because it is the oldest run for its tokens. Lookups search
+    /// the oldest run last. A false positive there costs an extra read only for a key that does not exist.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
     }

@@ -1,5 +1,4 @@
-//! Scrubs the files of a shard outside its sorted store: the manifest, the list of wounds (lost data), and closed log
-//! segments.
+//! Scrubs the files of a shard outside its sorted store: the manifest, the list of wounds, and closed log segments.
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
@@ -20,7 +19,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
-/// Verifies both copies of the shard's manifest and of its list of wounds (lost data). Blocks the calling thread.
+/// Verifies both copies of the shard's manifest and of its list of wounds. Blocks the calling thread.
 pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     let mut found = Scrubbed::default();
     let place = |name: &str| shard_path.join(name).display().to_string();

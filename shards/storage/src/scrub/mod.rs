@@ -33,7 +33,7 @@ pub struct Scrubbed {
     pub damaged: u64,
     /// Details of the first [`BACKUP_LOSSES_MAX`] findings.
     pub damage: Vec<Damage>,
-    /// Wounds (ranges with lost data) for the damage found. Pass them to [`crate::ShardStore::add_wounds`].
+    /// Wounds for the damage found. Pass them to [`crate::ShardStore::add_wounds`].
     #[serde(skip)]
     pub wounds: Vec<Wound>,
     /// Why the scrub stopped early, if it did. The unchecked data may be damaged too.

@@ -1,4 +1,4 @@
-//! Scrubs a sorted store: verifies the checksums in its runs (SSTables).
+//! Scrubs a sorted store: verifies the checksums in its runs.
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
@@ -98,8 +98,7 @@ fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
     look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
 }
 
-/// Verifies one run (SSTable) block by block, in ascending order. Checks both the key index and the records of each
-/// block.
+/// Verifies one run block by block, in ascending order. Checks both the key index and the records of each block.
 pub(crate) struct StretchCheck<'a, D: RunDisk> {
     run: &'a Run<D>,
     file: PathBuf,

@@ -141,9 +141,9 @@ impl ShardStore {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
-    /// Starts a get that reads from the runs (sorted files) on disk, and returns its state and first step. The get ends
-    /// either with [`ColdStep::Done`], which holds the result, or with [`ColdStep::Slow`], after which the store thread
-    /// must read the key. In both cases the caller must pass the result to [`ShardStore::loaded`].
+    /// Starts a get that reads from the runs on disk, and returns its state and first step. The get ends either with
+    /// [`ColdStep::Done`], which holds the result, or with [`ColdStep::Slow`], after which the store thread must read
+    /// the key. In both cases the caller must pass the result to [`ShardStore::loaded`].
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
         let mut get = ColdGet::new(read, self.filter.clone());
         let step = get.next_run();

@@ -103,7 +103,7 @@ pub trait SortedStore: Send {
         Ok(())
     }
     fn sizes(&self) -> StoreSizes;
-    /// Gives access to the store's catalogue (its index of key names). Returns `None` if the store has none.
+    /// Gives access to the store's catalogue. Returns `None` if the store has none.
     fn catalogue(&self) -> Option<&CataloguedStore> {
         None
     }

@@ -12,7 +12,7 @@ use std::path::Path;
 pub const STORE_DIR: &str = "runs";
 
 /// The storage engine for the [`crate::catalogue`], the index of key names. The objects themselves are always stored in
-/// runs (SSTables). After a change of engine, the catalogue can therefore be rebuilt from them.
+/// runs. After a change of engine, the catalogue can therefore be rebuilt from them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
@@ -79,8 +79,8 @@ pub struct StoreConfig {
     pub engine: Engine,
     /// Memory for the catalogue, in bytes.
     pub cache_bytes: u64,
-    /// The memory limit for the Bloom filters, sparse indexes and block directories of the runs (sorted files), in
-    /// bytes. If they do not fit, gets read more from the disk.
+    /// The memory limit for the Bloom filters, sparse indexes and block directories of the runs, in bytes. If they do
+    /// not fit, gets read more from the disk.
     pub filter_bytes: usize,
     pub keyring: Keyring,
 }

@@ -80,17 +80,17 @@ pub struct StoreSizes {
     /// Bytes written since the store was opened.
     pub written_bytes_total: u64,
     pub runs: u64,
-    /// The largest number of runs (sorted files) that may hold the same key.
+    /// The largest number of runs that may hold the same key.
     pub runs_per_key: u64,
     /// True while compaction has work to do.
     pub is_compacting: bool,
     /// The least time that logging one MiB must take, so that compaction can catch up. Zero without a backlog.
     pub write_delay_per_mib: Duration,
-    /// The memory used by the Bloom filters, sparse indexes and block directories of the runs (sorted files), in bytes.
+    /// The memory used by the Bloom filters, sparse indexes and block directories of the runs, in bytes.
     pub memory_bytes: u64,
     /// The approximate number of deleted or expiring objects on disk that cannot be purged yet.
     pub dead_objects: u64,
-    /// True once the sparse index of every run (sorted file) has been loaded or built. Until then, gets search the
-    /// runs' full key indexes on disk, which takes longer.
+    /// True once the sparse index of every run has been loaded or built. Until then, gets search the runs' full key
+    /// indexes on disk, which takes longer.
     pub is_indexed: bool,
 }

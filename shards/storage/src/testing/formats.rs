@@ -35,27 +35,27 @@ pub enum Format {
     Identity,
     /// A shard's `wounds` file, which lists the ranges with lost data.
     Wounds,
-    /// The footer of a run file (SSTable).
+    /// The footer of a run file.
     RunFooter,
-    /// One record in a run file (SSTable).
+    /// One record in a run file.
     RunRecord,
-    /// The Bloom filter file of a run (SSTable).
+    /// The Bloom filter file of a run.
     RunFilter,
-    /// The outline file of a run (sorted file), which holds the run's sparse index.
+    /// The outline file of a run, which holds the run's sparse index.
     RunOutline,
-    /// The file name of a run (SSTable), which encodes its age and token range.
+    /// The file name of a run, which encodes its age and token range.
     RunName,
     /// The header of a log segment.
     SegmentHeader,
     /// The manifest of a backup.
     BackupManifest,
-    /// A key name in a catalogue (a shard's index of key names).
+    /// A key name in a catalogue.
     CatalogueName,
-    /// The header of a catalogue (a shard's index of key names).
+    /// The header of a catalogue.
     CatalogueHeader,
-    /// The compaction statistics file, which says how many bytes of each run (SSTable) have been overwritten.
+    /// The compaction statistics file, which says how many bytes of each run have been overwritten.
     Replaced,
-    /// The list of the runs (SSTables) that must exist.
+    /// The list of the runs that must exist.
     Inventory,
     /// The compression dictionaries of a run.
     DictionaryTable,

@@ -1,5 +1,5 @@
-//! Manages the directory of a catalogue (the index of key names). It contains a subdirectory `ENGINE-NUMBER` with the
-//! engine's files, and an empty marker file `seal-NUMBER`.
+//! Manages the directory of a catalogue. It contains a subdirectory `ENGINE-NUMBER` with the engine's files, and an
+//! empty marker file `seal-NUMBER`.
 
 use super::{CatalogueEngine, CatalogueHome};
 use crate::sorted_store::Engine;

@@ -1,5 +1,4 @@
-//! The embedded storage engines that can hold a catalogue (the index of key names). Each is an ordered map of small
-//! entries.
+//! The embedded storage engines that can hold a catalogue. Each is an ordered map of small entries.
 //!
 //! An engine need not be crash-safe: after a crash it is allowed to revert to any earlier state, refuse to open, or
 //! panic.
@@ -37,9 +36,9 @@ pub trait CatalogueEngine: Send + Sync {
     fn disk_bytes(&self) -> u64;
 }
 
-/// Manages the on-disk state of a catalogue (an index of key names): the files of its embedded database, and its
-/// *seal*. The seal is a numbered marker that says the catalogue is up to date. It is stored outside the database,
-/// because it must not roll back when the database does.
+/// Manages the on-disk state of a catalogue: the files of its embedded database, and its *seal*. The seal is a numbered
+/// marker that says the catalogue is up to date. It is stored outside the database, because it must not roll back when
+/// the database does.
 pub trait CatalogueHome: Send {
     /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
     fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;
