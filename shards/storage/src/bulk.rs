@@ -7,7 +7,7 @@
 //! ```
 //! The records pass through the executors without being decoded.
 
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::Accept;

@@ -19,12 +19,10 @@ extern crate rondo_time_limit;
 pub mod backup;
 pub mod bulk;
 mod bytes_at;
-mod cache;
 pub mod catalogue;
 mod checked_json;
 mod checkpoint;
 mod cluster_keys;
-mod cold_get;
 mod disk;
 mod disk_health;
 mod error;
@@ -33,26 +31,22 @@ mod job_progress;
 mod label;
 pub mod limits;
 mod manifest;
-mod memtable;
+mod memory;
 mod mirrored_file;
 pub mod node_dir;
 mod open_shard;
 pub mod planted;
 mod purge;
+mod reads;
 mod record;
 mod recovery;
-mod relayout;
 mod runs;
-mod scan;
 pub mod scrub;
 mod set_aside;
 mod shard_store;
-mod sizes;
 pub mod sorted_store;
 mod stats;
-mod store_job;
 mod store_thread;
-mod store_worker;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod wal;
@@ -60,7 +54,6 @@ mod wounds;
 
 pub use checkpoint::{finish_checkpoint, seal_log, write_checkpoint};
 pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError, Keyring};
-pub use cold_get::{ColdGet, ColdStep, PageRead};
 pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready, use_direct_io};
 pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Takes};
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
@@ -68,31 +61,32 @@ pub use filter::KeyFilter;
 pub use job_progress::JobProgress;
 pub use limits::{DictionaryLimits, RunLimits, StoreLimits, WalLimits};
 pub use manifest::Manifest;
-pub use memtable::FrozenMemtable;
+pub use memory::memtable::FrozenMemtable;
+pub use node_dir::relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
+pub use node_dir::sizes::{ShardSizes, disk_bytes};
 pub use node_dir::{
     Hold, HoldState, Identity, NodeDir, NodeDirOptions, cluster_key_is_beside, damaged_parts, disk_number, has_served,
     node_key, read_commands, read_topology, unencrypted_bytes, write_commands, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
+pub use reads::cold_get::{ColdGet, ColdStep, PageRead};
+pub use reads::scan::{Scan, Scanned};
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
-pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
 pub use runs::{
     Accept, Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
     DeviceWork, RunDisk, RunStore, SharedDevice, token_span,
 };
-pub use scan::{Scan, Scanned};
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_store::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
-pub use sizes::{ShardSizes, disk_bytes};
 pub use sorted_store::{
     Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
     open_store,
 };
 pub use stats::StoreStats;
-pub use store_job::StoreJob;
 pub use store_thread::StoreThread;
-pub use store_worker::{ColdFound, ColdRead, StoreAnswer, StoreRequest, StoreWorker};
+pub use store_thread::job::StoreJob;
+pub use store_thread::worker::{ColdFound, ColdRead, StoreAnswer, StoreRequest, StoreWorker};
 #[cfg(any(test, feature = "testing"))]
 pub use testing::MemorySortedStore;
 pub use wal::{Batch, SegmentId, WalHousekeeper, WalWriter, WriteFailure};

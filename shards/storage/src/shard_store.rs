@@ -17,13 +17,13 @@ mod deletes;
 mod prefetch;
 mod reads;
 
-use crate::cache::ObjectCache;
 use crate::catalogue::RecentKeys;
 use crate::filter::{FilterBuilder, KeyFilter};
 use crate::limits::{
     BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
 };
-use crate::memtable::{FrozenMemtable, HashedKey, Memtable};
+use crate::memory::cache::ObjectCache;
+use crate::memory::memtable::{FrozenMemtable, HashedKey, Memtable};
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
 use crate::wal::{Batch, PendingRecord};

@@ -3,7 +3,7 @@
 use super::CataloguedStore;
 use super::ranges::{WHOLE_RING, ranges_of};
 use crate::filter::KeyFilter;
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::{Accept, CompressedBytes, CompressionSettings, token_span};

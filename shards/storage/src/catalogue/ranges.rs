@@ -1,7 +1,7 @@
 //! Sets of token ranges. Both bounds of a range are inclusive.
 
 use crate::limits::{CATALOGUE_CHANGE_RANGES_MAX, CATALOGUE_STALE_RANGES_MAX};
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use super::sampling::{KeyspaceSample, LEVEL_MAX, Samples, rank_of};
 use super::sizes::{BYTE_LEVEL_MAX, Levels, byte_level_for};
 use super::tally::Tally;
 use crate::limits::{RECENT_KEYS_MAX, RECENT_KEYS_STEP, RECENT_KEYSPACE_KEYS_MAX};
-use crate::memtable::{Entry, Memtable};
+use crate::memory::memtable::{Entry, Memtable};
 use crate::purge::purge_at;
 use crate::record::Lsn;
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
 use super::sampling::{ComingKeys, KeyspaceSample, Samples};
 use super::sizes::BYTE_LEVEL_MAX;
 use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
-use crate::memtable::{Entry, FrozenMemtable};
+use crate::memory::memtable::{Entry, FrozenMemtable};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
 use crate::testing::purged_at;

@@ -14,7 +14,7 @@ use crate::limits::{
     CATALOGUE_REST_STEPS_MAX, CATALOGUE_UNSEALED_STEPS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX,
     CatalogueLimits,
 };
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::SortedStore;
 use bytes::Bytes;

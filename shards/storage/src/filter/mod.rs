@@ -14,8 +14,8 @@
 mod block;
 mod run_filter;
 
-use crate::cold_get::RunFile;
 use crate::planted::{StorageBug, is_planted};
+use crate::reads::cold_get::RunFile;
 use crate::record::Lsn;
 use crate::runs::{Fences, Layout, RunName, Share};
 use block::Hash;

@@ -15,6 +15,8 @@ mod layouts;
 mod node_key;
 mod parts;
 mod place;
+pub(crate) mod relayout;
+pub(crate) mod sizes;
 mod topology;
 
 pub use commands::{read_commands, write_commands};
@@ -37,7 +39,7 @@ pub struct NodeDirOptions {
     pub cluster_id: u128,
     /// The node's name, 1 to 255 bytes.
     pub node_name: String,
-    /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::relayout()`]
+    /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::node_dir::relayout()`]
     /// changes it.
     pub shards: u16,
     /// The storage engine for the shards' catalogues. Changing it rebuilds the catalogues.

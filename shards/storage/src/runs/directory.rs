@@ -1,12 +1,12 @@
 //! Manages the directory of a sorted store: finds the live runs, and removes obsolete files.
 
 use super::RunDisk;
-use super::index_files::run_of_index_file;
+use super::file::run::Run;
+use super::indexes::index_files::run_of_index_file;
 use super::inventory::RunInventory;
 use super::layout::Layout;
 use super::merged::Source;
 use super::name::{NEW, RunName, Tokens};
-use super::run::Run;
 use super::run_set::{RunIndex, RunSet};
 use crate::disk::{StdDisk, run_ready};
 use crate::set_aside::{set_aside, unix_seconds};

@@ -13,10 +13,10 @@
 //! 4. A lost run stays listed until another run replaces it.
 
 use super::RunDisk;
+use super::compaction::replaced::Replaced;
+use super::file::run::Run;
 use super::layout::Layout;
 use super::name::{RunName, Tokens};
-use super::replaced::Replaced;
-use super::run::Run;
 use super::side_file::{awaits_encryption, read_side_file, write_side_file};
 use super::state::{StoreState, lock};
 use crate::checked_json::{CheckedJson, Fault};

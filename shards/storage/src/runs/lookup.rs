@@ -2,11 +2,11 @@
 //! of a run is read at most once.
 
 use super::RunDisk;
-use super::format::read_entry;
+use super::file::format::read_entry;
+use super::file::read_ahead::ReadAhead;
+use super::file::record::Entry;
+use super::file::run::Run;
 use super::name::Area;
-use super::read_ahead::ReadAhead;
-use super::record::Entry;
-use super::run::Run;
 use super::run_set::RunSet;
 use crate::limits::SCAN_AHEAD_BYTES;
 use crate::sorted_store::token_at;

@@ -1,11 +1,11 @@
 //! K-way merge over the key indexes of several runs. Yields the newest entry of each key, in token order.
 
 use super::RunDisk;
-use super::format::{entries, read_entry};
+use super::file::format::{entries, read_entry};
+use super::file::read_ahead::ReadAhead;
+use super::file::record::{Entry, Record};
+use super::file::run::Run;
 use super::name::Tokens;
-use super::read_ahead::ReadAhead;
-use super::record::{Entry, Record};
-use super::run::Run;
 use crate::sorted_store::token_at;
 use crate::wounds::Wound;
 use bytes::Bytes;

@@ -2,15 +2,15 @@
 //! that they hold.
 
 use super::RunDisk;
-use super::fences::Fences;
+use super::file::run::Run;
+use super::indexes::fences::Fences;
+use super::indexes::residency::Residency;
 use super::layout::Layout;
 use super::merged::Source;
 use super::name::{Area, RunName, Tokens};
-use super::residency::Residency;
-use super::run::Run;
-use crate::cold_get::RunFile;
 use crate::filter::{KeyFilter, RunFilter, RunView};
 use crate::planted::{StorageBug, is_planted};
+use crate::reads::cold_get::RunFile;
 use crate::record::Lsn;
 use std::collections::BTreeMap;
 use std::sync::Arc;

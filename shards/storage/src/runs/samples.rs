@@ -1,12 +1,13 @@
 //! Sample encodings and decoders of the parts of a run file, for [`crate::testing::Format`].
 
+pub(crate) use super::compaction::replaced::FORMAT as REPLACED;
 use super::compression::{Compressor, DictionaryTable, Library};
-use super::format::{FOOTER_BYTES, Footer};
+use super::file::format::{FOOTER_BYTES, Footer};
+use super::file::record;
+use super::file::record::{Codec, Entry, Kind, Spot, write_record};
+use super::indexes::outline::{Outline, OutlineBuilder};
 pub(crate) use super::inventory::{FORMAT as INVENTORY, RunInventory};
 use super::name::Tokens;
-use super::outline::{Outline, OutlineBuilder};
-use super::record::{self, Codec, Entry, Kind, Spot, write_record};
-pub(crate) use super::replaced::FORMAT as REPLACED;
 use crate::filter::{FILTER_HEAD_BYTES, FilterBuilder, KeyFilter, RunFilter, seal};
 use crate::limits::{DictionaryLimits, OBJECT_BYTES_MAX};
 use crate::purge::Purgeable;

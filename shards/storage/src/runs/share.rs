@@ -4,7 +4,7 @@
 //! rewritten. Instead, each new shard gets hard links to them. The link names say which virtual nodes belong to the
 //! shard, and it ignores the keys of all other virtual nodes.
 
-use super::format::{entries, write_entry};
+use super::file::format::{entries, write_entry};
 use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::token_at;
 

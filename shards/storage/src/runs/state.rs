@@ -12,20 +12,20 @@
 //! therefore keeps every set that it has published until nothing else refers to it.
 
 use super::RunDisk;
-use super::compaction_signal::CompactionSignal;
+use super::compaction::replaced::{Replaced, read_replaced};
+use super::compaction::signal::CompactionSignal;
 use super::compression::{Compressor, Library};
-use super::device::SharedDevice;
 use super::directory::open_runs;
-use super::index_files::{index_files, write_filter, write_outline};
+use super::file::read_ahead::ReadAhead;
+use super::file::record::Record;
+use super::file::run::Run;
+use super::file::writer::{RunWriter, WrittenRun};
+use super::indexes::index_files::{index_files, write_filter, write_outline};
 use super::inventory::InventoryFile;
 use super::name::{Area, RunName};
-use super::read_ahead::ReadAhead;
-use super::record::Record;
-use super::replaced::{Replaced, read_replaced};
-use super::run::Run;
+use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
-use super::writer::{RunWriter, WrittenRun};
 use crate::disk::run_ready;
 use crate::limits::{AMPLE_FREE_BYTES, FREE_STEP_BYTES, RunLimits, WOUNDS_MAX};
 use crate::record::Lsn;

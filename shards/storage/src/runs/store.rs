@@ -4,20 +4,20 @@
 use super::RunDisk;
 use super::compaction::Compacted;
 use super::compression::{CompressedBytes, CompressionSettings};
-use super::device::{SharedDevice, Unpaid};
 use super::directory::remove_old_index;
+use super::file::record::Kind;
+use super::file::writer::RunWriter;
 use super::name::{RunName, Tokens};
-use super::pace::DeviceWork;
 use super::pages::PageBuffers;
-use super::record::Kind;
+use super::rate_limit::device::{SharedDevice, Unpaid};
+use super::rate_limit::pace::DeviceWork;
 use super::run_set::Part;
 use super::state::{StoreState, lock};
 use super::transfer::{Accept, imported_records};
-use super::writer::RunWriter;
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
 use crate::limits::{BACKGROUND_NICE, DEVICE_BURST, INDEX_ENTRY_BYTES, PIECE_BYTES_BEHIND, RunLimits};
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{

@@ -5,13 +5,13 @@
 //! compaction.
 
 use super::RunDisk;
-use super::merge::{copy_record, records_of};
+use super::compaction::merge::{copy_record, records_of};
+use super::file::record::{Codec, Kind, Record, damaged, key_of, length_of, read_record};
+use super::file::writer::RunWriter;
 use super::merged::Merged;
 use super::name::{Area, Tokens};
-use super::record::{Codec, Kind, Record, damaged, key_of, length_of, read_record};
 use super::run_set::RunSet;
 use super::state::{Placement, StoreState};
-use super::writer::RunWriter;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
 use crate::sorted_store::token_at;

@@ -3,7 +3,7 @@
 
 use super::ShardStore;
 use crate::limits::SETTLE_ENTRIES;
-use crate::memtable::{FrozenMemtable, Memtable};
+use crate::memory::memtable::{FrozenMemtable, Memtable};
 use crate::record::Lsn;
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@
 
 use super::ShardStore;
 use crate::limits::SEGMENT_BYTES;
-use crate::memtable::{FrozenMemtable, Memtable};
+use crate::memory::memtable::{FrozenMemtable, Memtable};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::sync::Arc;

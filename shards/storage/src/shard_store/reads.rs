@@ -3,14 +3,14 @@
 
 use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
-use crate::cold_get::{ColdGet, ColdStep};
 use crate::filter::KeyFilter;
-use crate::memtable::{Entry, HashedKey, Memtable};
+use crate::memory::memtable::{Entry, HashedKey, Memtable};
 use crate::planted::{StorageBug, is_planted};
+use crate::reads::cold_get::{ColdGet, ColdStep};
+use crate::reads::scan::{Scan, Scanned};
 use crate::record::Lsn;
-use crate::scan::{Scan, Scanned};
 use crate::sorted_store::{SortedStoreError, Stored};
-use crate::store_worker::{ColdFound, ColdRead};
+use crate::store_thread::worker::{ColdFound, ColdRead};
 use crate::wounds::Wounds;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicU32, AtomicU64};

@@ -4,7 +4,7 @@
 
 use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::runs::{Accept, CompressedBytes, CompressionSettings};
 use crate::wounds::Wound;

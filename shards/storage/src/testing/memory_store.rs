@@ -3,7 +3,7 @@
 //! It has two maps: the data that readers see, and the data that would survive a power cut.
 
 use crate::filter::KeyFilter;
-use crate::memtable::FrozenMemtable;
+use crate::memory::memtable::FrozenMemtable;
 use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::runs::{Accept, Kind, imported_records, write_record};

@@ -12,7 +12,7 @@ pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 
 pub use crate::disk::RawFile;
-use crate::memtable::{FrozenMemtable, HashedKey, Memtable};
+use crate::memory::memtable::{FrozenMemtable, HashedKey, Memtable};
 use crate::record::Lsn;
 use crate::sorted_store::SortedEntry;
 use std::sync::Arc;

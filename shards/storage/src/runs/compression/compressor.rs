@@ -13,7 +13,7 @@ use crate::limits::{
     SAMPLED_KEYSPACES_MAX, STORE_DICTIONARIES_MAX,
 };
 use crate::planted::{StorageBug, is_planted};
-use crate::runs::record::{Codec, Entry, Kind, Record};
+use crate::runs::file::record::{Codec, Entry, Kind, Record};
 use rondo_protocol::probe::{self, Probe};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! A zstd dictionary: its training, and the decompression of objects.
 
 use crate::limits::{COMPRESSION_LEVEL, OBJECT_BYTES_MAX};
-use crate::runs::record::damaged;
+use crate::runs::file::record::damaged;
 use crate::runs::state::lock;
 use core::cell::RefCell;
 use core::fmt;

@@ -8,9 +8,9 @@
 
 use super::{CompressedBytes, CompressionSettings, keyspace_of};
 use crate::runs::RunDisk;
-use crate::runs::format::entries;
-use crate::runs::read_ahead::ReadAhead;
-use crate::runs::record::Kind;
+use crate::runs::file::format::entries;
+use crate::runs::file::read_ahead::ReadAhead;
+use crate::runs::file::record::Kind;
 use crate::runs::run_set::{Part, RunSet};
 use crate::runs::state::{StoreState, lock};
 use std::collections::BTreeMap;

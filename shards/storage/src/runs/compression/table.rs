@@ -11,7 +11,7 @@ use super::CompressedBytes;
 use super::dictionary::{Dictionary, decompress, plain_length};
 use crate::bytes_at::{u16_at, u32_at, u64_at};
 use crate::limits::{DICTIONARY_BYTES, RUN_DICTIONARIES_MAX};
-use crate::runs::record::{Codec, damaged};
+use crate::runs::file::record::{Codec, damaged};
 use std::io;
 use std::sync::Arc;
 

@@ -1,0 +1,4 @@
+//! The objects that a shard keeps in memory: unflushed writes in the [`memtable`], and recent reads in the [`cache`].
+
+pub(crate) mod cache;
+pub(crate) mod memtable;

@@ -1,0 +1,4 @@
+//! Reads that need the disk: of one key ([`cold_get`]), and of token ranges ([`scan`]).
+
+pub(crate) mod cold_get;
+pub(crate) mod scan;

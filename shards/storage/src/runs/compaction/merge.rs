@@ -1,0 +1,177 @@
+//! Writes one output file (*piece*) of a compaction. It holds the live records of the input files in token order, up to
+//! the token at which the output is split.
+
+use super::choice::{Merge, Reason};
+use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
+use crate::planted::{StorageBug, is_planted};
+use crate::record::Lsn;
+use crate::runs::RunDisk;
+use crate::runs::file::record::Kind;
+use crate::runs::file::writer::RunWriter;
+use crate::runs::lookup::Lookup;
+use crate::runs::merged::{Merged, Newest};
+use crate::runs::name::{Area, Tokens};
+use crate::runs::run_set::RunSet;
+use crate::runs::state::{Placement, StoreState, lock};
+use rondo_protocol::probe::{self, Probe};
+use std::io;
+
+/// The temporary name of a compaction's output file while it is being written.
+const NEW_MERGE: &str = "new-merge";
+
+/// Chooses the token at which a compaction ends its current output file. It prefers boundaries aligned to a power of
+/// two, such as those between virtual nodes. Later compactions then split at the same tokens.
+struct Cut {
+    tokens: Tokens,
+    /// True once the last token of the output file has been chosen. The choice is made when the file is half full, and
+    /// is aligned to a power of two.
+    is_planned: bool,
+}
+
+impl Cut {
+    /// True if compaction must end its current output file before `token`. `last` is the last token written to the
+    /// file. `fill` is how full the file would be with the next record, where 1 means full.
+    fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
+        let Some(last) = last.filter(|last| *last < token) else { return false };
+        if 1.0 < fill && token <= self.tokens.to {
+            self.tokens.to = last | ((1 << (last ^ token).ilog2()) - 1);
+        } else if 0.5 < fill && !core::mem::replace(&mut self.is_planned, true) {
+            let width = 1 << (token - self.tokens.from).ilog2();
+            self.tokens.to = self.tokens.to.min(token | (width - 1));
+        }
+        self.tokens.to < token
+    }
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Writes the next output file (piece) of `merge`, limited to roughly `bytes_max` bytes.
+    pub(in crate::runs) fn merge_piece(
+        &self,
+        run_set: &RunSet<D>,
+        merge: &Merge,
+        bytes_max: u64,
+        horizon: u64,
+    ) -> io::Result<()> {
+        let Merge { area, weight, reason } = *merge;
+        // Records overwritten in newer runs can only be found by an expensive lookup of each key. Drop them only if
+        // enough of the data is garbage, the disk is full, or each record would be compressed or expanded.
+        let drops_replaced =
+            weight.total() <= 8 * weight.dead || matches!(reason, Reason::FullDisk | Reason::Compression);
+        let ahead_bytes = self.signal.piece_bytes().map_or(MERGE_AHEAD_BYTES, |bytes| bytes.min(MERGE_AHEAD_BYTES));
+        let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), ahead_bytes);
+        let mut lookup = Lookup::new(run_set);
+        let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
+        self.write_run(NEW_MERGE, |mut writer| {
+            if area.first == 1 {
+                writer.set_oldest();
+            }
+            if self.has_ample_room(bytes_max) {
+                writer.preallocate(weight.live.min(bytes_max));
+            }
+            while let Some(newest) = merged.next()? {
+                // The record and its index entry are read and written.
+                if self.spend(2 * (u64::from(newest.entry.spot.bytes) + INDEX_ENTRY_BYTES))?
+                    && let Some(bytes) = self.signal.piece_bytes()
+                {
+                    writer.set_write_bytes(bytes);
+                }
+                if cut.is_before(newest.token, writer.last_token(), writer.fill(newest.entry.spot.bytes, bytes_max)) {
+                    break;
+                }
+                if drops_replaced && matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_))) {
+                    continue;
+                }
+                if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.purge_at) {
+                    copy_record(&mut merged, &newest, &mut writer)?;
+                } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
+                    && !is_planted(StorageBug::PurgeUncoversOlder)
+                {
+                    probe::reach(Probe::MergeKeepsRemoval);
+                    // Keep a tombstone while an older run still has the key, or the old value would reappear.
+                    writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
+                }
+            }
+            merged.gaps.retain(|gap| gap.from <= cut.tokens.to);
+            self.check_recorded(&merged.gaps)?;
+            // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
+            // even the part beyond its last record.
+            let area =
+                Area { tokens: if is_planted(StorageBug::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
+            let (since, upto) = records_of(run_set, area);
+            let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
+            let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;
+            if piece.is_some() {
+                // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
+                // Any later damage there must be reported as a new loss.
+                lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
+            } else {
+                probe::reach(Probe::MergeOvertaken);
+            }
+            if let Some(piece) = piece.filter(|_| !drops_replaced) {
+                piece.usage().dead_bytes = dead.saturating_sub(merged.replaced_bytes);
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Copies a record to the output run. If the record is damaged, writes a `Lost` marker instead, so that no older
+/// version of its key reappears.
+pub(in crate::runs) fn copy_record<D: RunDisk>(
+    merged: &mut Merged<D>,
+    newest: &Newest,
+    writer: &mut RunWriter<D>,
+) -> io::Result<()> {
+    let read = merged.stored_record(newest).and_then(|record| {
+        let table = merged.run_of(newest).table();
+        match writer.keeps(&record, &newest.entry, table) {
+            Some(codec) => Ok((record, Some(codec))),
+            None => Ok((record.expanded(table)?, None)),
+        }
+    });
+    match read {
+        Ok((record, Some(codec))) => writer.copy(&record, &newest.entry, codec),
+        Ok((record, None)) => writer.append(record.key(), record.lsn(), record.kind(), record.payload()),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(run = %merged.run_of(newest).name, %error, "a record in a data file is corrupt and cannot \
+                be read; it is marked as lost on this node");
+            probe::reach(Probe::MergeMeetsDamage);
+            writer.append(&newest.key, newest.entry.lsn, Kind::Lost, &[])
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the LSN range (`since`, `upto`) of a new run that replaces the runs in `area`. The range is stored in the
+/// new run's footer. `since` is the store's last LSN before the replaced runs were added, and `upto` is its last LSN
+/// afterwards.
+pub(in crate::runs) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
+    let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
+    let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();
+    (since, run_set.within(area).map(|part| part.run.footer().upto).max().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The end of a piece that begins at `from` and takes `capacity` of the records with these tokens.
+    fn end_of(from: u128, tokens: impl Iterator<Item = u128>, capacity: f64) -> u128 {
+        let (mut cut, mut last) = (Cut { tokens: Tokens { from, to: u128::MAX }, is_planned: false }, None);
+        for (count, token) in (1..).zip(tokens) {
+            if cut.is_before(token, last, f64::from(count) / capacity) {
+                break;
+            }
+            last = Some(token);
+        }
+        cut.tokens.to
+    }
+
+    #[test]
+    fn pieces_end_at_round_tokens_and_never_within_a_token() {
+        let even = |from: u128| (0..10_000).map(move |n| from + n * 1000);
+        assert_eq!(end_of(0, even(0), 700.0), (1 << 19) - 1);
+        assert_eq!(end_of(1 << 19, even(1 << 19), 700.0), (1 << 20) - 1);
+        assert_eq!(end_of(0, [5, 5, 5, 5, 5, 9].into_iter(), 2.0), 7);
+    }
+}

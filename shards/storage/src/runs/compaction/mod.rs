@@ -1,0 +1,131 @@
+//! Compaction, one step at a time. A step writes one output run (*piece*) of the most urgent merge, and keeps no state
+//! afterwards.
+//!
+//! ```text
+//! free what readers have left ─► filters and fences ─► counts of replaced records ─► choose ─► one piece ─► place it
+//! ```
+//! A step first frees the replaced runs that readers have released. Next it updates the runs' in-memory indexes and
+//! their estimates of superseded bytes. Then it chooses a merge, writes one output run and publishes it.
+
+pub(super) mod choice;
+pub(super) mod merge;
+pub(super) mod pressure;
+pub(super) mod replaced;
+pub(super) mod room;
+pub(super) mod signal;
+pub(super) mod usage;
+
+use super::RunDisk;
+use super::compression::CompressionSettings;
+use super::name::{Area, Tokens};
+use super::run_set::RunSet;
+use super::state::StoreState;
+use crate::disk::DiskFile;
+use choice::{Merge, Reason, Segment, due_merges};
+use core::sync::atomic::Ordering;
+use pressure::{FULL_SPEED, pressure};
+use rondo_protocol::probe::{self, Probe};
+use room::{Fit, fit};
+use std::io;
+
+/// The outcome of a step of compaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Compacted {
+    /// Compaction wrote one output file. More work may be due.
+    Piece,
+    Idle,
+    /// Compaction is waiting for readers. They still use files that compaction has replaced, so that disk space cannot
+    /// be freed yet.
+    AwaitsReaders,
+    /// A merge is due, but there is not enough disk space for it.
+    NoRoom,
+}
+
+impl<D: RunDisk> StoreState<D> {
+    pub(super) fn compact_step(&self) -> io::Result<Compacted> {
+        self.release();
+        self.fit_indexes(true)?;
+        let outcome = self.merge_next(&self.run_set());
+        self.update_inventory();
+        self.write_replaced();
+        let is_released = self.release();
+        Ok(match outcome? {
+            Compacted::Idle | Compacted::NoRoom if !is_released => Compacted::AwaitsReaders,
+            outcome => outcome,
+        })
+    }
+
+    fn merge_next(&self, run_set: &RunSet<D>) -> io::Result<Compacted> {
+        self.count_replaced(run_set)?;
+        // Do not merge while a run file is missing, because the merged run would cover the gap and hide the loss.
+        if !run_set.gaps().is_empty() {
+            probe::reach(Probe::MergeWaitsForMissingRun);
+            return Ok(Compacted::Idle);
+        }
+        // Without the settings, a merge would decompress all its records.
+        let settings = self.library.settings();
+        if settings.is_none() && run_set.parts.iter().any(|part| !part.run.table().is_empty()) {
+            return Ok(Compacted::Idle);
+        }
+        let settings = settings.unwrap_or_default();
+        self.survey(run_set, &settings)?;
+        let (horizon, is_full) = (self.horizon.load(Ordering::Relaxed), self.is_full());
+        let weigh = |run: usize, tokens| run_set.parts[run].run.weight(tokens, horizon);
+        let due = due_merges(&segments_of(run_set, &settings), weigh, &self.limits, is_full);
+        let (space, mut cut) = (self.disk.space(), None);
+        let mut whole = None;
+        for merge in &due {
+            match fit(output_bytes(run_set, merge, &settings), space, is_full, &self.limits) {
+                Fit::Whole => whole = Some((merge, self.limits.piece_bytes)),
+                Fit::Piece(bytes) if cut.is_none() && run_set.within(merge.area).all(|part| part.run.may_punch()) => {
+                    cut = Some((merge, bytes));
+                }
+                Fit::Piece(_) | Fit::None => probe::reach(Probe::MergeLacksSpace),
+            }
+            // On a full disk, keep looking for a merge whose whole output fits. Writing the output in small pieces
+            // would create many files.
+            if whole.is_some() || cut.is_some() && !is_full {
+                break;
+            }
+        }
+        let Some((merge, bytes_max)) = whole.or(cut) else {
+            return Ok(if due.is_empty() { Compacted::Idle } else { Compacted::NoRoom });
+        };
+        self.signal.set_pressure(if merge.reason == Reason::FullDisk { FULL_SPEED } else { self.pressure(run_set) });
+        self.merge_piece(run_set, merge, bytes_max, horizon)?;
+        Ok(Compacted::Piece)
+    }
+
+    /// Measures how far compaction is behind, which determines its speed. See [`pressure`].
+    pub(super) fn pressure(&self, run_set: &RunSet<D>) -> f64 {
+        let horizon = self.horizon.load(Ordering::Relaxed);
+        let weight = run_set.parts.iter().map(|part| part.run.weight(Tokens::ALL, horizon)).sum();
+        pressure(run_set.layout.depth(), weight, &self.limits)
+    }
+}
+
+fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings) -> Vec<Segment> {
+    let mut segments = Vec::new();
+    for (run, part) in run_set.parts.iter().enumerate() {
+        let (area, awaits_compression) = (part.run.name.area, part.awaits_compression(settings));
+        segments.extend(part.live.iter().map(|&tokens| Segment {
+            area: Area { tokens, ..area },
+            run,
+            is_remainder: tokens != area.tokens,
+            lacks_filter: part.index.is_filter_dropped,
+            awaits_encryption: part.run.file().awaits_encryption(),
+            awaits_compression,
+        }));
+    }
+    segments
+}
+
+/// Estimates the output size of a merge, in bytes. This is the size of the live input records plus their key index,
+/// assuming the same ratio of index to records as in the inputs.
+fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge, settings: &CompressionSettings) -> u64 {
+    let footers = || run_set.within(merge.area).map(|part| *part.run.footer());
+    let (all, records): (u64, u64) =
+        (footers().map(|footer| footer.directory_at).sum(), footers().map(|footer| footer.summary_at).sum());
+    let expansion = run_set.within(merge.area).map(|part| part.expansion(settings)).fold(1.0, f64::max);
+    (expansion * merge.weight.live as f64 * all as f64 / records.max(1) as f64) as u64
+}
