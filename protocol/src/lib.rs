@@ -2,6 +2,16 @@
 //!
 //! This crate is pure: it has no I/O, clock, threads or randomness of its own. The caller passes events to
 //! [`ShardCore::handle`] and performs the resulting [`Effect`]s.
+//!
+//! The core has five layers. Imports point downwards, so that circles of imports stay small.
+//!
+//! | Layer | Modules |
+//! |---|---|
+//! | routing of events | `shard_core`, `coordinator/wake`, `coordinator/answers` |
+//! | functions that start, find and end operations | `coordinator/get`, `repair/pull`, `watch/serve`, ... |
+//! | the table of operations | `coordinator/in_flight` |
+//! | one operation, which knows no other | `coordinator/get/operation`, `replica/merge`, `register/voting`, ... |
+//! | the state of the shard | `coordinator/context`, `membership`, `repair/state`, `register/table`, ... |
 
 #![forbid(unsafe_code)]
 

@@ -10,7 +10,7 @@ pub(crate) enum Progress {
     /// The operation waits, and its timer is set to this time.
     WaitsUntil(Instant),
     /// The reply has been sent. The operation keeps waiting for the remaining replicas, unless
-    /// [`REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
+    /// [`crate::limits::REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
     Replied,
     Settled,
 }

@@ -11,7 +11,8 @@ use crate::wire::reply::Refusal;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyAsk {
     pub keyspace: Bytes,
-    /// The virtual nodes to list: at most [`KEY_LIST_VNODES_MAX`], sorted. The replica owns a copy of each.
+    /// The virtual nodes to list: at most [`crate::limits::KEY_LIST_VNODES_MAX`], sorted. The replica owns a copy of
+    /// each.
     pub vnodes: Vec<VNode>,
     pub from: KeyCursor,
     pub prefix: Bytes,

@@ -58,7 +58,8 @@ pub(crate) use saved::saved_timeline;
 pub use tree_node::{NodeDigest, TreeNode};
 pub use wounds::state::Wounded;
 
-/// Starts the repair pulls that are due, up to [`PULLS_MAX`] concurrent ones, and any other repair work that is due.
+/// Starts the repair pulls that are due, up to [`crate::limits::PULLS_MAX`] concurrent ones, and any other repair work
+/// that is due.
 pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::count_once(operations, cx);
     dropped_keyspaces::remove_once(operations, cx);

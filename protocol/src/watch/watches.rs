@@ -41,8 +41,8 @@ pub(crate) struct Watches {
     /// The waiting requests for which a watched key was just written. They are answered when the shard has finished
     /// handling its current event.
     pub(super) notified: Vec<Ticket>,
-    /// The requests that need to load a key from the store, and are waiting because at most [`WATCH_LOADS_MAX`] loads
-    /// run concurrently.
+    /// The requests that need to load a key from the store, and are waiting because at most
+    /// [`crate::limits::WATCH_LOADS_MAX`] loads run concurrently.
     pub(super) load_queue: VecDeque<Ticket>,
     pub(super) loads: usize,
 }
@@ -123,7 +123,8 @@ impl Watches {
         }
     }
 
-    /// Returns the time at which [`end_waits`] must be called next. A stopping shard ends all waits immediately.
+    /// Returns the time at which [`super::serve::end_waits`] must be called next. A stopping shard ends all waits
+    /// immediately.
     pub(crate) fn next_deadline(&self, is_stopping: bool) -> Option<Instant> {
         self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until })
     }

@@ -14,8 +14,8 @@
 //!
 //! 1. A write starts when the windows of all its reachable replicas are open. Until then it has had no effect. Writes
 //!    of one key start in the order of their arrival.
-//! 2. [`FREE_WRITES_A_SECOND`] writes start although a window is closed. So a sick replica costs a moderate load
-//!    nothing.
+//! 2. [`crate::limits::FREE_WRITES_A_SECOND`] writes start although a window is closed. So a sick replica costs a
+//!    moderate load nothing.
 //! 3. A closed window fails no write. Before a write has waited half its time, or the held writes fill the shard, the
 //!    replica is *left behind*: no write waits for it. It is notified that it has missed copies, and pulls them.
 //! 4. A write does not start while its quorum needs a peer that has fallen silent. If this node is cut off, the write

@@ -24,8 +24,8 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    /// When [`finish_event`] or [`on_deadline`] must be called next. Time alone can open a window, and it refills the
-    /// free rate.
+    /// When [`super::finish_event`] or [`super::on_deadline`] must be called next. Time alone can open a window, and it
+    /// refills the free rate.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let poll = (!self.queued.is_empty()).then_some(self.polled_at + HELD_WRITES_POLL);
         poll.into_iter().chain(self.windows.next_deadline()).min()

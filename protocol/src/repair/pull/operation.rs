@@ -38,9 +38,9 @@ pub(crate) struct Pull {
     pub(super) covered: Vec<bool>,
     /// The objects of the latest answer that have not been merged yet, each with its flag from `covered`.
     pub(super) unmerged: VecDeque<(KeyedObject, bool)>,
-    /// The local log position to save as [`PullPosition::own`](crate::repair::scheduler::PullPosition::own). The next repair
-    /// session sends the hashes of all local objects written after this position, so that the source replica can skip
-    /// them.
+    /// The local log position to save as [`PullPosition::own`](crate::repair::scheduler::PullPosition::own). The next
+    /// repair session sends the hashes of all local objects written after this position, so that the source replica can
+    /// skip them.
     pub(super) own: Lsn,
     /// The Merkle tree nodes that are still to be compared.
     pub(super) parts: Vec<TreeNode>,

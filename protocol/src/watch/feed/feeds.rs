@@ -121,7 +121,8 @@ impl Feeds {
         }
     }
 
-    /// Returns the time at which [`end_waits`] must be called next. A stopping shard ends all waits immediately.
+    /// Returns the time at which [`super::serve::end_waits`] must be called next. A stopping shard ends all waits
+    /// immediately.
     pub(crate) fn next_deadline(&self, is_stopping: bool) -> Option<Instant> {
         let wait = self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until });
         wait.into_iter().chain(self.lag.map(|(_, until)| until)).min()

@@ -39,7 +39,7 @@ pub struct NodeDirOptions {
     pub cluster_id: u128,
     /// The node's name, 1 to 255 bytes.
     pub node_name: String,
-    /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::node_dir::relayout()`]
+    /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::relayout()`]
     /// changes it.
     pub shards: u16,
     /// The storage engine for the shards' catalogues. Changing it rebuilds the catalogues.

@@ -96,7 +96,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(Compacted::Piece)
     }
 
-    /// Measures how far compaction is behind, which determines its speed. See [`pressure`].
+    /// Measures how far compaction is behind, which determines its speed. See [`pressure()`].
     pub(super) fn pressure(&self, run_set: &RunSet<D>) -> f64 {
         let horizon = self.horizon.load(Ordering::Relaxed);
         let weight = run_set.parts.iter().map(|part| part.run.weight(Tokens::ALL, horizon)).sum();

@@ -1,4 +1,5 @@
-//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`crate::runs::rate_limit::pace`] decides on.
+//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`crate::runs::rate_limit::pace`]
+//! decides on.
 
 use super::pressure::write_delay_per_mib;
 use crate::runs::rate_limit::device::{SharedDevice, Unpaid};

@@ -7,8 +7,8 @@
 //! are neighbours on the ring. For each stretch, the *directory* holds the offsets of its records and of its summary
 //! entries, and a checksum of the entries.
 //!
-//! Only version 2 has a *table*, with the dictionaries of its compressed records ([`crate::runs::compression`]). A run that
-//! needs no table is written as version 1.
+//! Only version 2 has a *table*, with the dictionaries of its compressed records ([`crate::runs::compression`]). A run
+//! that needs no table is written as version 1.
 //!
 //! The directory, the table and the footer are stored twice. Each part begins on a new page, so that the loss of one page never
 //! affects both records and their entries, or both copies of a part.
