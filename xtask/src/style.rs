@@ -1,5 +1,8 @@
 //! Checks the rules of `CONTRIBUTING.md` that a program can check.
 
+mod circles;
+mod paths;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,17 +16,27 @@ const QUOTING: [&str; 2] = ["CONTRIBUTING.md", "xtask/src/style.rs"];
 pub fn check() -> Result<(), String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace");
     let mut problems = Vec::new();
-    for path in sources(root) {
-        let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
+    let files = sources(root);
+    for path in &files {
+        let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
         if QUOTING.contains(&name.as_str()) {
             continue;
         }
-        let text = fs::read_to_string(&path).map_err(|error| format!("{name}: {error}"))?;
+        let text = fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
         for (line, number) in text.lines().zip(1..) {
             let problem = if is_prose(&name) { in_prose(line) } else { in_code(line) };
             problems.extend(problem.map(|problem| format!("{name}:{number}: {problem}")));
         }
-        problems.extend(test_without_module(&path).map(|problem| format!("{name}: {problem}")));
+        problems.extend(test_without_module(path).map(|problem| format!("{name}: {problem}")));
+    }
+    println!("files in the largest circle of imports:");
+    for manifest in files.iter().filter(|path| path.ends_with("Cargo.toml")) {
+        let folder = manifest.with_file_name("src");
+        let name = folder.strip_prefix(root).unwrap_or(&folder).display().to_string();
+        match circles::check(&name, &rust_sources(&folder, &files)?) {
+            Ok(count) => println!("{count:5} {name}"),
+            Err(problem) => problems.push(problem),
+        }
     }
     if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }
@@ -48,6 +61,17 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
     }
     found.sort();
     found
+}
+
+/// Reads those of `files` that are Rust files below `folder`.
+fn rust_sources(folder: &Path, files: &[PathBuf]) -> Result<circles::Sources, String> {
+    let mut sources = circles::Sources::new();
+    for path in files.iter().filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
+        let Ok(name) = path.strip_prefix(folder) else { continue };
+        let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        sources.insert(name.display().to_string(), text);
+    }
+    Ok(sources)
 }
 
 fn in_code(line: &str) -> Option<&'static str> {
