@@ -165,6 +165,26 @@ func refusal(code uint16, address string) *Error {
 	return &Error{Kind: refusals[code].kind, Address: address, message: "refused: " + refusals[code].message}
 }
 
+// The delays by which a refusal because of a quota differs from the others.
+const (
+	quotaDelayMin     = 50 * time.Millisecond
+	quotaDelayLasting = 10 * time.Second
+)
+
+func refusalWithDelay(code uint16, address string, delay time.Duration) *Error {
+	err := refusal(code, address)
+	err.RetryAfter = delay
+	switch {
+	case err.Kind == ErrBusy && delay == quotaDelayLasting:
+		err.message = "refused: the user is suspended; an admin ends that with `rondo user resume`"
+	case err.Kind == ErrBusy && quotaDelayMin <= delay:
+		err.message = "refused: the user has exceeded its quota, which `rondo quota list` shows; try later"
+	case err.Kind == ErrDiskFull && delay == quotaDelayLasting:
+		err.message = "refused: the keyspace has reached its quota and accepts only deletes"
+	}
+	return err
+}
+
 func failure(kind Kind, format string, arguments ...any) *Error {
 	return &Error{Kind: kind, message: fmt.Sprintf(format, arguments...)}
 }

@@ -108,8 +108,7 @@ func (d *decoder) answer(op opcode, address string) (a answer) {
 	case statusRefused:
 		isBare := a.Receipt == Receipt{} && contextBytes == 0 && values == 0
 		if d.require(isBare && 0 < code && int(code) < len(refusals)); !d.invalid {
-			a.err = refusal(code, address)
-			a.err.RetryAfter = time.Duration(detail>>16) * time.Millisecond
+			a.err = refusalWithDelay(code, address, time.Duration(detail>>16)*time.Millisecond)
 		}
 	case statusUnknown:
 		a.err = failure(ErrUnacknowledged, "%d of %d replicas answered in time", a.Receipt.Answered, a.Receipt.Required)

@@ -20,7 +20,7 @@ use volume::{run, why_not};
 
 use crate::support::{TestCluster, TestNode, eventually, http_get, skip};
 
-/// The recovery time after the end of a fault that operations.md promises.
+/// The recovery time after the end of a fault that recover.md promises.
 const BACK_WITHIN: Duration = Duration::from_secs(10);
 
 /// One node on disks of the test's choice, and its acknowledged writes.

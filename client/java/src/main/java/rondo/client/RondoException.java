@@ -36,7 +36,22 @@ public final class RondoException extends RuntimeException {
     }
 
     static RondoException refusal(ErrorKind kind, String address, long retryAfter) {
-        return new RondoException(kind, address + ": refused: " + kind.refusal, null, false, retryAfter);
+        return new RondoException(kind, address + ": refused: " + reasonOf(kind, retryAfter), null, false, retryAfter);
+    }
+
+    /** A refusal because of a quota differs from the others only by its delay. */
+    private static String reasonOf(ErrorKind kind, long retryAfter) {
+        boolean isLasting = retryAfter == 10_000 * Limits.MILLISECOND;
+        if (kind == ErrorKind.BUSY && isLasting) {
+            return "the user is suspended; an admin ends that with `rondo user resume`";
+        }
+        if (kind == ErrorKind.BUSY && 50 * Limits.MILLISECOND <= retryAfter) {
+            return "the user has exceeded its quota, which `rondo quota list` shows; try later";
+        }
+        if (kind == ErrorKind.DISK_FULL && isLasting) {
+            return "the keyspace has reached its quota and accepts only deletes";
+        }
+        return kind.refusal;
     }
 
     static void check(boolean isValid, String format, Object found) {

@@ -36,6 +36,11 @@ final class UnitTests {
         }
     }
 
+    public void theDelayOfARefusalNamesItsQuota() {
+        Map.of(20, "node is busy", 50, "exceeded its quota", 10_000, "suspended").forEach((millis, words) -> expect(
+                true, RondoException.refusal(ErrorKind.BUSY, "n1", millis * MILLISECOND).getMessage().contains(words)));
+    }
+
     public void cutOrChangedRepliesThrowNothingButMalformed() throws IOException {
         Map<String, Request.Parser<?>> parsers = Map.of(
                 "found_siblings", (in, address) -> Answer.decode(in, Opcode.GET, address),
