@@ -101,7 +101,8 @@ fn a_full_keyspace_takes_deletes_and_then_puts_again() {
     let (client, node) = (cluster.connect(), &cluster.nodes()[1]);
     ask(node, &["quota", "set", "--keyspace", "default", "--size", "200KiB"]);
     let keys = || (0..100).map(|key| format!("k{key}"));
-    client.batch(keys().map(|key| Operation::put(key, vec![7; 10_000])).collect(), &patient());
+    // The last of these may be refused already.
+    drop(client.batch(keys().map(|key| Operation::put(key, vec![7; 10_000])).collect(), &patient()));
     assert_eq!(first(|| client.put("more", "v", &Options::new()).err()?.quota()), QuotaRefusal::KeyspaceFull);
     let mut http = Http::connect(node.http);
     let refused = first(|| Some(http.ask("PUT /v1/kv/default/more", "", b"v")).filter(|answer| answer.status == 507));

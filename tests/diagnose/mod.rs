@@ -52,11 +52,8 @@ fn any_node_names_the_senders_of_each_protocol_and_shows_keys_only_to_their_read
         Some([of("shop")?, of("mail")?, of("web")?])
     });
     let about = |entry: &Value| json!([entry["protocol"], entry["key"]["keyspace"], entry["key"]["text"]]);
-    let expected = json!([
-        ["binary", "carts", "cart:1"],
-        ["redis", "default", "secret-letter"],
-        ["rest", "default", "secret-page"]
-    ]);
+    let expected =
+        json!([["binary", "carts", "cart:1"], ["redis", "db0", "secret-letter"], ["rest", "default", "secret-page"]]);
     assert_eq!(json!(senders.each_ref().map(about)), expected);
     assert_eq!(senders[2]["address"], *web_address);
 
@@ -112,11 +109,11 @@ fn a_request_that_waits_for_hung_replicas_is_in_the_slow_log_of_redis_and_the_re
     let [n0, n1, n2] = cluster.nodes() else { panic!("three nodes") };
     let said = |lines| String::from_utf8_lossy(&redis::replies(n0.redis, lines)).into_owned();
     assert!(eventually(|| {
-        [n1, n2].map(|node| node.signal(Signal::STOP));
+        [n1, n2].iter().for_each(|node| node.signal(Signal::STOP));
         std::thread::scope(|scope| {
             scope.spawn(|| said("SET patient 1"));
             std::thread::sleep(std::time::Duration::from_millis(200));
-            [n1, n2].map(|node| node.signal(Signal::CONT));
+            [n1, n2].iter().for_each(|node| node.signal(Signal::CONT));
         });
         said("SLOWLOG GET").contains("patient")
     }));
@@ -152,8 +149,8 @@ fn hot_large_and_contended_keys_are_found_on_any_node() {
     );
 
     await_report(node, &["hotkeys"], |report| {
-        client.batch(vec![Operation::get("small-7"); 500], &Options::new());
-        client.batch(vec![Operation::get("photo"); 10], &Options::new());
+        drop(client.batch(vec![Operation::get("small-7"); 500], &Options::new()));
+        drop(client.batch(vec![Operation::get("photo"); 10], &Options::new()));
         (report["keys"][0]["key"] == "small-7"
             && report["by_bytes"][0]["key"] == "photo"
             && report["nodes"] == json!(["n0", "n1", "n2"]))

@@ -37,7 +37,7 @@ impl LocalReads for Elsewhere {
 
     fn prefetch(&self, _: &[Token]) {}
 
-    fn answer_get(&mut self, _: Now, _: _: KeyRef<'_>, _: RequestOptions) -> Option<OwnAnswer<'_>> {
+    fn answer_get(&mut self, _: Now, _: Principal, _: KeyRef<'_>, _: RequestOptions) -> Option<OwnAnswer<'_>> {
         None
     }
 }
