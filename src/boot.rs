@@ -109,7 +109,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     // A SIGHUP may have changed settings during the start.
     lifecycle.with_node(|node| live.tune(node));
     Arc::clone(&insight).start(Arc::clone(&lifecycle), &settings.node).map_err(failed("cannot sample the load"))?;
-    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs), insight)
+    let answer_call = Box::new(move |node: &Node, question: &_| insight.answer_call(node, question));
+    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs), answer_call)
         .map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle))
         .map_err(failed("cannot compare this node's cluster key with those of the other nodes"))?;

@@ -32,8 +32,8 @@ use std::fmt::Display;
 use std::io;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use axum::extract::rejection::JsonRejection;
@@ -68,9 +68,8 @@ use crate::limits::{
     ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL,
 };
 use crate::logging::LogLevels;
-use crate::page::{Query, look_up, page};
+use crate::page::{Memory, Query, look_up, page};
 use crate::supervisor::{Lifecycle, LifecycleStage};
-pub(crate) use authorities::pem_of;
 use guard::{Guard, RouteGuard, UnderstoodOrder};
 pub(crate) use health::{is_ready, reason_of, summary};
 pub(crate) use replicas::MissingReplicas;
@@ -87,6 +86,7 @@ struct Admin {
     entrance: Arc<HttpEntrance>,
     /// The number of connections closed to admit new ones.
     evicted: Arc<AtomicU64>,
+    memory: Arc<Mutex<Memory>>,
     insight: Arc<Insight>,
     /// The database clients through which the web UI's key browser reads from this node.
     clients: Arc<Clients>,
@@ -130,6 +130,7 @@ pub(crate) fn start(
         keys,
         entrance,
         evicted: Arc::clone(&evicted),
+        memory: Arc::default(),
         insight,
         clients: Arc::default(),
         values_turn: Arc::default(),
@@ -212,7 +213,8 @@ async fn ring(State(admin): State<Admin>) -> Response {
 }
 
 async fn overview(State(admin): State<Admin>) -> Response {
-    admin.ask_node(|node| OVERVIEW.respond(&admin.insight.memory().overview(&node.status())))
+    let memory = admin.memory.lock().unwrap_or_else(PoisonError::into_inner);
+    admin.ask_node(|node| OVERVIEW.respond(&memory.overview(&node.status())))
 }
 
 async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {
@@ -267,6 +269,7 @@ impl Admin {
             keys: Arc::default(),
             entrance: Arc::clone(entrance),
             evicted: Arc::default(),
+            memory: Arc::default(),
             clients: Arc::default(),
             values_turn: Arc::default(),
             started: SystemTime::now(),
@@ -279,7 +282,9 @@ impl Admin {
         turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             turns.tick().await;
-            self.lifecycle.with_node(|node| self.insight.memory().look(&node.status(), &self.jobs));
+            let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+            self.lifecycle.with_node(|node| memory.look(&node.status(), &self.jobs));
+            self.insight.set_history(memory.load_history());
             self.entrance.log_suppressed_refusals();
         }
     }

@@ -57,7 +57,7 @@ pub(crate) struct CoreUse {
 }
 
 /// One array of samples for each figure, oldest first.
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub(crate) struct LoadHistory {
     pub(crate) interval_seconds: u64,
     pub(crate) ended_unix_ms: u64,
@@ -68,7 +68,7 @@ pub(crate) struct LoadHistory {
     pub(crate) write_micros: LatencyHistory,
 }
 
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub(crate) struct LatencyHistory {
     pub(crate) p50: Vec<Option<u64>>,
     pub(crate) p99: Vec<Option<u64>>,

@@ -14,7 +14,6 @@ use axum::http::request::Parts;
 use rondo_shards::limits::SECOND;
 use rondo_shards::{Meter, SECONDS_KEPT, SLOW_KEY_BYTES_MAX};
 
-use super::grpc::is_for_grpc;
 use crate::http_server::{Arrival, Caller, HangUp, WeakHangUp};
 use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, HTTP_SLOW_KEPT, HTTP_SLOW_KEYS_MAX};
 
@@ -79,11 +78,10 @@ struct TimedRequest {
 
 impl HttpCallers {
     /// Counts a request of `caller`, and stores its [`RequestOrigin`] in `head`.
-    pub(super) fn on_request(self: &Arc<HttpCallers>, head: &mut Parts, caller: &Caller) {
+    pub(super) fn on_request(self: &Arc<HttpCallers>, head: &mut Parts, caller: &Caller, protocol: &'static str) {
         let (Some(hang_up), Arrival::Network { from, .. }) = (head.extensions.get::<HangUp>(), caller.arrival) else {
             return;
         };
-        let protocol = if is_for_grpc(&head.headers) { "grpc" } else { "rest" };
         let sender = HttpSender { user: caller.name.as_str().into(), from, protocol };
         let Known { open, last_number, .. } = &mut *self.lock();
         let connection = open.entry(hang_up.connection()).or_insert_with(|| {

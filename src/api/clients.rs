@@ -12,8 +12,7 @@ use rondo_protocol::wire::hello::REST_CLIENT_NAME;
 use tokio::sync::OnceCell;
 
 use super::principal_of;
-use crate::admin::pem_of;
-use crate::http_server::{HttpEntrance, credentials};
+use crate::http_server::{HttpEntrance, credentials, pem_of_all};
 use crate::limits::REST_CLIENTS_MAX;
 use crate::supervisor::Lifecycle;
 
@@ -104,11 +103,6 @@ async fn connect(
         None => Login::anonymous(),
     };
     Client::connect_beside_as(login.client_name(REST_CLIENT_NAME), node, &address).await
-}
-
-/// Returns the cluster's CA certificates, concatenated in PEM format.
-fn pem_of_all(access: &Access) -> String {
-    access.authorities.iter().map(pem_of).collect()
 }
 
 /// Returns the address at which to connect to this node. A wildcard listen address such as `0.0.0.0` is replaced with

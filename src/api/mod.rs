@@ -210,7 +210,8 @@ impl Rest {
     fn admit(&self, head: &mut Parts) -> Result<(), Problem> {
         self.entrance.names.admit(head).map_err(|(status, detail)| Problem::bad(status, "turned_away", detail))?;
         let caller = self.entrance.admit(head).map_err(Problem::not_let_in)?;
-        self.totals.callers.on_request(head, &caller);
+        let protocol = if is_for_grpc(&head.headers) { "grpc" } else { "rest" };
+        self.totals.callers.on_request(head, &caller, protocol);
         head.extensions.insert(caller);
         Ok(())
     }

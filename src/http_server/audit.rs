@@ -62,11 +62,6 @@ impl RefusalCount {
     }
 }
 
-/// True for the lines of commands, which are written at every log level.
-pub(crate) fn is_command_line(line: &tracing::Metadata<'_>) -> bool {
-    line.target() == "audit" && line.fields().field("order").is_some()
-}
-
 /// Writes a command that has not arrived on the admin port to the audit log.
 pub(crate) fn log_own_command((user, from): (&str, &str), order: &str) {
     tracing::info!(target: "audit", user, from, order, result = "done", "order");

@@ -9,6 +9,7 @@
 mod audit;
 mod connections;
 mod entrance;
+mod pem;
 mod traffic;
 
 use std::io;
@@ -23,11 +24,12 @@ use rondo_shards::notice_vanished_peers;
 use tokio::runtime::Runtime;
 
 use crate::limits::HTTP_BACKLOG;
-pub(crate) use audit::{is_command_line, log_command, log_own_command};
+pub(crate) use audit::{log_command, log_own_command};
 pub(crate) use connections::{HangUp, Listener, WeakHangUp, serve};
 #[cfg(test)]
 pub(crate) use entrance::tests as entrance_tests;
 pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, USERS_PATH, credentials, status_of};
+pub(crate) use pem::pem_of_all;
 
 /// The limits of one port.
 #[derive(Clone, Copy, Debug)]

@@ -22,7 +22,7 @@ const BYTES_MIN: f64 = (1u64 << 30) as f64;
 pub(crate) fn report(insight: &Insight, node: &Node) -> ClusterLoad {
     let Answers { of, unanswered } = insight.ask_all::<(MemberUse, LoadHistory)>(node, &Question::Load);
     let (members, histories): (Vec<_>, Vec<_>) = of.into_iter().map(|(_, answer)| answer).unzip();
-    let history = histories.into_iter().reduce(combined).unwrap_or_else(|| insight.memory().load_history());
+    let history = histories.into_iter().reduce(combined).unwrap_or_default();
     ClusterLoad { imbalance: imbalance(&members), members, history, unanswered }
 }
 
@@ -50,7 +50,7 @@ pub(super) fn of_node(insight: &Insight, node: &Node) -> Option<(MemberUse, Load
         name: status.name,
         rack: status.rack,
     };
-    Some((member, insight.memory().load_history()))
+    Some((member, locked(&insight.history).clone()))
 }
 
 /// The share of the time in which each shard ran.

@@ -25,11 +25,11 @@ use rondo_shards::limits::SECOND;
 use rondo_shards::{Node, NodeConfig};
 
 use crate::admin_api::insight::{NodeReload, ReloadReport};
+use crate::admin_api::overview::LoadHistory;
 use crate::api::RestTotals;
 use crate::jobs::Jobs;
 use crate::limits::TREND_INTERVAL;
 use crate::live_settings::LiveSettings;
-use crate::page::Memory;
 use crate::supervisor::Lifecycle;
 use commands::CommandRecord;
 use questions::{Answers, Question};
@@ -42,20 +42,20 @@ pub(crate) struct Insight {
     /// `None` in tests without a node.
     settings: Option<Arc<LiveSettings>>,
     pub(crate) commands: CommandRecord,
-    memory: Mutex<Memory>,
+    history: Mutex<LoadHistory>,
     trend: Mutex<trend::Trend>,
     search: Mutex<Option<Arc<big_keys::Search>>>,
 }
 
 impl Insight {
     pub(crate) fn new(jobs: Arc<Jobs>, rest: Arc<RestTotals>, settings: Option<Arc<LiveSettings>>) -> Insight {
-        let (commands, memory, trend, search) = Default::default();
-        Insight { jobs, rest, settings, commands, memory, trend, search }
+        let (commands, history, trend, search) = Default::default();
+        Insight { jobs, rest, settings, commands, history, trend, search }
     }
 
-    /// The node's recent samples and events. Lock it after [`Lifecycle::with_node`], never before.
-    pub(crate) fn memory(&self) -> MutexGuard<'_, Memory> {
-        locked(&self.memory)
+    /// Replaces the history that this node contributes to that of the cluster.
+    pub(crate) fn set_history(&self, history: LoadHistory) {
+        *locked(&self.history) = history;
     }
 
     /// Loads the record of commands, and starts the thread that takes samples until the node stops.

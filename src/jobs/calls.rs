@@ -14,7 +14,6 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Jobs, NotBegun, check_target, unix_millis};
-use crate::insight::Insight;
 use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
@@ -60,6 +59,9 @@ pub(crate) enum CallError {
     Refused(String),
 }
 
+/// Answers a call of the kind [`CallKind::Insight`].
+type InsightService = dyn Fn(&Node, &Value) -> Result<Value, String> + Send;
+
 type Answered = Result<Value, (StatusCode, String)>;
 
 impl CallKind {
@@ -75,7 +77,7 @@ impl CallKind {
         CallKind::Insight,
     ];
 
-    fn answer(self, question: &Value, jobs: &Jobs, insight: &Insight) -> Answered {
+    fn answer(self, question: &Value, jobs: &Jobs, insight: &InsightService) -> Answered {
         let id = question["job"].as_u64().unwrap_or_default();
         let no_job = || (StatusCode::NOT_FOUND, format!("there is no job {id}: was the node restarted?"));
         let refused = |why: NotBegun| (why.status(), why.to_string());
@@ -94,7 +96,7 @@ impl CallKind {
             CallKind::Prune => Ok(json!({ "job": jobs.prune(parse(question)?).map_err(refused)? })),
             CallKind::CheckVersion => Ok(json!({})),
             CallKind::Insight => {
-                let answer = jobs.lifecycle.with_node(|node| insight.answer_call(node, question));
+                let answer = jobs.lifecycle.with_node(|node| insight(node, question));
                 answer
                     .unwrap_or_else(|| Err("the node is stopping".to_owned()))
                     .map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))
@@ -173,18 +175,18 @@ fn read(CallAnswer { status, body }: CallAnswer) -> Result<Value, CallError> {
 }
 
 /// Spawns a thread that answers calls from other nodes until this node stops.
-pub(crate) fn serve(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>, insight: Arc<Insight>) -> io::Result<()> {
+pub(crate) fn serve(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>, insight: Box<InsightService>) -> io::Result<()> {
     let Some(calls) = lifecycle.with_node(Node::calls) else { return Ok(()) };
     let serve = move || {
         for call in calls {
-            let answer = answer(&call, &jobs, &insight);
+            let answer = answer(&call, &jobs, &*insight);
             lifecycle.with_node(|node| node.answer(&call, answer));
         }
     };
     std::thread::Builder::new().name("calls".to_owned()).spawn(serve).map(drop)
 }
 
-fn answer(call: &IncomingCall, jobs: &Jobs, insight: &Insight) -> CallAnswer {
+fn answer(call: &IncomingCall, jobs: &Jobs, insight: &InsightService) -> CallAnswer {
     let kind = CallKind::ALL.into_iter().find(|kind| *kind as u16 == call.kind);
     let answered = match (kind, serde_json::from_slice(&call.body)) {
         (Some(kind), Ok(question)) => kind.answer(&question, jobs, insight),

@@ -47,10 +47,15 @@ pub(crate) fn start(levels: &str, format: LogFormat) -> LogLevels {
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.event_format(JsonLines).boxed(),
     };
-    let commands = filter_fn(crate::http_server::is_command_line).with_max_level_hint(LevelFilter::INFO);
+    let commands = filter_fn(is_command).with_max_level_hint(LevelFilter::INFO);
     // An error means that a subscriber is already installed, which is fine.
     let _ = tracing_subscriber::registry().with(lines.with_filter(filter.or(commands))).try_init();
     LogLevels(handle)
+}
+
+/// True for the audit lines of commands, which are written at every log level.
+fn is_command(line: &tracing::Metadata<'_>) -> bool {
+    line.target() == "audit" && line.fields().field("order").is_some()
 }
 
 impl LogLevels {

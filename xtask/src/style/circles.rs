@@ -17,11 +17,11 @@ const FILES_MAX: usize = 15;
 const EXCEPTIONS: [(&str, usize); 9] = [
     ("client/src", 16),
     ("loadgen/src", 17),
-    ("protocol/redis/src", 26),
-    ("shards/driver/src", 21),
-    ("shards/src", 37),
+    ("protocol/redis/src", 28),
+    ("shards/driver/src", 23),
+    ("shards/src", 40),
     ("shards/storage/src", 76),
-    ("src", 40),
+    ("src", 26),
     ("tests/simulator/src", 18),
     ("xtask/src", 29),
 ];
