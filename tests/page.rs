@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rondo_client::Operation;
 
 use crate::support;
 use crate::support::account::{Account, Load, patient};
@@ -15,10 +16,19 @@ use crate::support::{TestCluster, http, rondo};
 
 /// The time within which the page must show a failed node.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
+const MARKUP: &str = "<img src=x onerror=\"window.ran=1\">";
+/// The number of pixels by which the page is wider than the window.
+const OVERFLOW: &str = "const page = document.documentElement; return page.scrollWidth - page.clientWidth";
 
 /// True while the text of an element matches.
 fn reads(id: &str, pattern: &str) -> String {
-    format!("/{pattern}/.test(document.getElementById('{id}').innerText)")
+    format!("/{pattern}/s.test(document.getElementById('{id}').innerText)")
+}
+
+/// True while exactly `count` of the selected elements have a text that matches.
+fn matching(selector: &str, pattern: &str, count: usize) -> String {
+    let all = format!("[...document.querySelectorAll('{selector}')]");
+    format!("{all}.filter((one) => /{pattern}/s.test(one.innerText)).length === {count}")
 }
 
 /// Opens the page of the first node and waits until it says that all is well.
@@ -35,13 +45,18 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
     // Each key goes to its own node: every node gets some of a hundred.
     let _load = Load::start(&Account::open("key", 100, 10), || cluster.connect(), &patient());
     open(&browser, &mut cluster);
-    browser.wait_for("document.querySelectorAll('#teeth path').length === 3");
-    browser.wait_for("document.querySelectorAll('#member-rows tr').length === 3");
+    browser.wait_for(&matching("#racks [data-node]", r"[1-9]\d* %\s*of the requests.*[1-9]\d* %\s*of the data", 3));
+    browser.wait_for(&matching("#member-rows tr", r"answers\s+[1-9].*\d [µm]?s\s+\d+ %.*iB.*free", 3));
     for figures in ["rate", "requests", "reads", "writes", "core-rows"] {
         browser.wait_for(&reads(figures, "[1-9]"));
     }
+    browser.wait_for(&reads("history", r"of the cluster.*\d\d:\d\d"));
+    browser.wait_for(&reads("slow-rows", r"mostly.*key-\d+.*anonymous\s+127\.0\.0\.1:"));
+    browser.wait_for(&reads("user-rows", r"anonymous\s+[1-9]"));
+    browser.wait_for(&reads("connection-rows", r"127\.0\.0\.1:\d+ binary"));
+    browser.wait_for(&reads("searched", "^No search yet"));
     browser.wait_for("document.querySelector('#reads path.p50').getAttribute('d').includes('L')");
-    browser.wait_for(&reads("hot-keys", r"key-\d+\s+\d+ %"));
+    browser.wait_for(&reads("hot-keys", r"key-\d+\s+default\s+[\d,]+.s · \d+ %"));
     browser.run("document.querySelector('#hot-keys button').click()");
     browser.wait_for(&reads("whereabouts", "^Token"));
 
@@ -49,12 +64,14 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
     let is_shown_in_time = |_| {
         cluster.node(2).kill();
         let killed = Instant::now();
-        browser.wait_for("document.querySelector('#teeth path.away[data-node=n2]')");
+        browser.wait_for("document.querySelector('#racks .away[data-node=n2]')");
         let shown = killed.elapsed();
         browser.wait_for(&reads("sentence", "n2 is unreachable"));
         browser.wait_for(&reads("event-rows", "n2 is out of reach"));
+        browser.wait_for(&reads("spread", "Incomplete without n2"));
+        browser.wait_for(&reads("slow", "Incomplete without n2"));
         cluster.node(2).launch();
-        browser.wait_for("!document.querySelector('#teeth path.away')");
+        browser.wait_for("!document.querySelector('#racks .away')");
         browser.wait_for(&reads("sentence", "^All is well"));
         shown <= SHOWN_WITHIN
     };
@@ -72,14 +89,17 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     browser.wait_for(&reads("sentence", "has not responded since"));
     cluster.node(0).restart();
     browser.wait_for(&reads("sentence", "^All is well"));
-    // The page is fully drawn once it has a history.
     browser.wait_for("document.querySelector('#history svg')");
-    let answers = "performance.getEntriesByType('resource').length";
-    browser.run(&format!("window.before = {answers}"));
-    let elements = || browser.run("return document.querySelectorAll('*').length");
-    let before = elements();
-    browser.wait_for(&format!("window.before + 5 < {answers}"));
-    assert_eq!(elements(), before);
+    // The first answers after the restart may still add rows. A page that leaks grows in every round.
+    let stays_the_same = |_| {
+        let elements =
+            || browser.run("performance.clearResourceTimings(); return document.querySelectorAll('*').length");
+        let before = elements();
+        browser.wait_for("performance.getEntriesByType('resource').some(({ name }) => name.endsWith('/cluster/slow'))");
+        browser.wait_for("performance.getEntriesByType('resource').length > 8");
+        elements() == before
+    };
+    assert!((0..5).any(stays_the_same), "the page grew in each round");
 }
 
 #[test]
@@ -114,25 +134,21 @@ fn a_key_is_looked_up_to_its_replicas_and_what_each_of_them_holds() {
     browser.run("document.getElementById('key').focus()");
     browser.press(&format!("greeting{ENTER}"));
     browser.wait_for(&reads("whereabouts", "hold the same"));
-    let those_that = |say: &str| {
-        format!(
-            "[...document.querySelectorAll('#holding-rows tr')].filter((row) => /{say}/.test(row.innerText)).length"
-        )
-    };
-    browser.wait_for(&format!("{} === 3", those_that("holds.*11 B")));
+    browser.wait_for(&matching("#holding-rows tr", "holds.*11 B", 3));
+    browser.wait_for(&matching("#racks [data-replica]", "n[0-2]", 3));
     assert_eq!(browser.console(), Vec::<String>::new());
 
     cluster.node(2).kill();
     browser.wait_for(&reads("member-rows", "n2.*is out of reach"));
     browser.press(ENTER);
-    browser.wait_for(&format!("{} === 1 && {} === 2", those_that("n2.*silent"), those_that("holds")));
+    browser.wait_for(&matching("#holding-rows tr", "n2.*silent", 1));
+    browser.wait_for(&matching("#holding-rows tr", "holds", 2));
 }
 
 #[test]
 #[ignore = "second tier: needs Chromium"]
 fn keys_are_listed_by_prefix_and_their_values_stay_text() {
     const ENTER: &str = "\u{e007}";
-    const MARKUP: &str = "<img src=x onerror=\"window.ran=1\">";
     let Some(browser) = Browser::start() else { return };
     let mut cluster = TestCluster::start(1, 1);
     let shell = Shell::beside(&cluster);
@@ -164,6 +180,54 @@ fn keys_are_listed_by_prefix_and_their_values_stay_text() {
         serde_json::json!([0, 0])
     );
     assert_eq!(browser.console(), Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn a_hot_key_shows_as_an_imbalance_and_stays_text_in_every_list() {
+    let Some(browser) = Browser::start() else { return };
+    let mut cluster = TestCluster::start(3, 1);
+    let key: &str = format!("{MARKUP}\u{202e}{}", "W".repeat(60)).leak();
+    let _load = Load::start(&Account::open(key, 1, 10), || cluster.connect(), &patient());
+    let shell = Shell::beside(&cluster);
+    shell.run("rondo keyspace create baskets --policy siblings");
+    shell.run(&format!("for value in a b c; do rondo put '{MARKUP}' $value --keyspace baskets; done; rondo bigkeys"));
+    browser.set_width(375);
+    open(&browser, &mut cluster);
+    for list in ["hot-keys", "heavy-keys", "slow-rows", "large-keys"] {
+        browser.wait_for(&reads(list, r"<img src=x onerror=.window.ran=1.>\\u\{202e\}W"));
+    }
+    browser.wait_for(&reads("sibling-keys", r"<img src=x.*\s+baskets\s+3 "));
+    browser.wait_for(&reads("event-rows", r"baskets.* by \S+ from "));
+    // Batches reach the least rate that counts as an imbalance even on a slow machine.
+    let client = cluster.connect();
+    let is_shown = support::eventually(|| {
+        let _ = client.batch((0..500).map(|_| Operation::get(format!("{key}-0"))).collect(), &patient());
+        browser.run(&format!("return {} && document.title.startsWith('▲')", reads("imbalance", "n[0-2] takes"))) == true
+    });
+    assert!(is_shown, "{}", browser.run("return document.body.innerText"));
+    assert_eq!(
+        browser.run("return [document.querySelectorAll('img').length, window.ran ?? 0]"),
+        serde_json::json!([0, 0])
+    );
+    assert_eq!(browser.run(OVERFLOW), 0);
+    assert_eq!(browser.console(), Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn a_monitoring_user_sees_neither_commands_nor_keys_that_it_may_not_read() {
+    let Some(browser) = Browser::start() else { return };
+    let mut cluster = TestCluster::start(1, 1);
+    let shell = Shell::beside(&cluster);
+    let password = first_word(&shell.run("sudo rondo user create viewer --monitor"));
+    shell.run("rondo put secret-key v && sudo rondo bigkeys && sudo rondo user remove anonymous --yes");
+    // The browser keeps the login. A page whose own address contains one may not fetch relative addresses.
+    browser.open(&format!("http://viewer:{password}@{}/", cluster.node(0).admin));
+    open(&browser, &mut cluster);
+    browser.wait_for(&reads("events", "Only admins see the commands"));
+    browser.wait_for(&reads("large-keys", r"hidden\s+default"));
+    assert_eq!(browser.run("return document.body.textContent.includes('secret-key')"), false);
 }
 
 #[test]
@@ -216,7 +280,7 @@ fn top_shows_a_node_once_in_a_pipe_and_gives_a_terminal_back() {
 
 #[test]
 #[ignore = "second tier: needs Chromium"]
-fn the_page_fits_a_phone_and_nodes_without_racks_differ_in_hue() {
+fn the_page_fits_a_phone_with_long_node_names() {
     let Some(browser) = Browser::start() else { return };
     let mut cluster = TestCluster::lay_out(3, 1);
     cluster.configure("vnode-bits = 4\n");
@@ -227,8 +291,8 @@ fn the_page_fits_a_phone_and_nodes_without_racks_differ_in_hue() {
     cluster.found();
     browser.set_width(375);
     open(&browser, &mut cluster);
-    browser.wait_for("new Set([...document.querySelectorAll('#teeth path')].map((it) => it.style.getPropertyValue('--hue'))).size === 3");
+    browser.wait_for(&matching("#member-rows tr", "free", 3));
     cluster.node(2).kill();
     browser.wait_for(&reads("sentence", "unreachable"));
-    assert_eq!(browser.run("const page = document.documentElement; return page.scrollWidth - page.clientWidth"), 0);
+    assert_eq!(browser.run(OVERFLOW), 0);
 }

@@ -9,12 +9,6 @@ const PAGES_IN_A_ROW_MAX = 20;
 let listing = null;
 let chosenKey = null;
 
-const hexOf = (base64) => [...atob(base64)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join("");
-
-/** Text, with escapes for the characters that would be invisible or would reorder the line; or hexadecimal digits. */
-const legible = (text, base64) =>
-  text?.replace(/[^\P{C}\n\t\u200d]/gu, (odd) => `\\u{${odd.codePointAt(0).toString(16)}}`) ?? `0x${hexOf(base64)}`;
-
 async function listMore(own) {
   const wanted = own.keys.length + KEYS_LISTED;
   part("more-keys").replaceChildren();

@@ -3,6 +3,9 @@
 /** How many samples before the last the reader has chosen; `null`: the last. */
 let chosen = null;
 const CHART_HEIGHT = 100;
+/** The most labels on a time axis, and the possible distances between them in seconds. */
+const TIME_LABELS = 5;
+const TIME_STEPS = [2, 5, 10, 15, 30, 60, 120, 300];
 
 /** A path through `values`, one a sample; where there is none, it breaks. With `floor` it is an area down to those values. */
 function path(values, height, floor) {
@@ -81,13 +84,29 @@ function drawLatency(figure, { p50, p99, p999 }, place) {
   say(figure.querySelector(".reading"), parts.map(([name, of]) => `${name} ${duration(of[place])}`).join(" · "));
 }
 
-function drawHistory(history) {
+/** Labels round times under each chart. */
+function drawTimeAxes({ ended_unix_ms, interval_seconds, reads }) {
+  const covered = 1000 * interval_seconds * Math.max(reads.length - 1, 1);
+  const step = 1000 * (TIME_STEPS.find((seconds) => covered < 1000 * seconds * TIME_LABELS) ?? TIME_STEPS.at(-1));
+  const ages = Array.from({ length: TIME_LABELS }, (_, index) => (ended_unix_ms % step) + index * step).reverse();
+  for (const axis of part("history").querySelectorAll(".axis")) {
+    rows(axis, "time-label", ages, (label, age) => {
+      label.hidden = covered < age;
+      label.style.setProperty("--share", 1 - age / covered);
+      say(label, clock(ended_unix_ms - age).slice(0, step < 60000 ? 8 : 5));
+    });
+  }
+}
+
+/** `scope` says whose history it is. */
+function drawHistory(history, scope) {
   const samples = history.reads.length;
   if (!samples) return; // The node has only just begun.
   chosen = chosen == null ? null : Math.max(0, Math.min(chosen, samples - 1));
   const back = (chosen ?? 0) * history.interval_seconds;
   say(part("history-name"), `The last ${span(Math.max(samples - 1, 1) * history.interval_seconds)}`);
-  say(part("moment"), chosen == null ? "of this node" : `at ${clock(history.ended_unix_ms - 1000 * back)}`);
+  say(part("moment"), chosen == null ? scope : `at ${clock(history.ended_unix_ms - 1000 * back)}`);
+  drawTimeAxes(history);
   const place = samples - 1 - (chosen ?? 0);
   drawRates(history, place);
   drawLatency(part("reads"), history.read_micros, place);

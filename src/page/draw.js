@@ -20,9 +20,11 @@ function rows(parent, name, items, fill) {
   while (items.length < parent.children.length) parent.lastElementChild.remove();
 }
 
+const slot = (row, name) => row.querySelector(`[data-is=${name}]`);
+
 /** Writes texts to where `row` has a `data-is` of their name. */
 function fillIn(row, texts) {
-  for (const [name, text] of Object.entries(texts)) say(row.querySelector(`[data-is=${name}]`), text);
+  for (const [name, text] of Object.entries(texts)) say(slot(row, name), text);
 }
 
 /** Fills a bar up to `share` of its width. */
@@ -32,6 +34,7 @@ function fillBar(bar, share) {
 }
 
 const count = (number) => Math.round(number).toLocaleString("en");
+const percent = (share) => `${Math.round(100 * share)} %`;
 const plural = (number, one) => `${count(number)} ${one}${number === 1 ? "" : "s"}`;
 
 /** Microseconds for people. */
@@ -50,7 +53,19 @@ function span(seconds) {
   const [long, short, units] =
     seconds < 3600 ? [60, 1, ["min", "s"]] : seconds < 86400 ? [3600, 60, ["h", "min"]] : [86400, 3600, ["d", "h"]];
   const [first, second] = [Math.floor(seconds / long), Math.floor((seconds % long) / short)];
-  return first ? `${first} ${units[0]} ${second} ${units[1]}` : `${second} ${units[1]}`;
+  return [first && `${first} ${units[0]}`, (second || !first) && `${second} ${units[1]}`].filter(Boolean).join(" ");
 }
 
 const clock = (millis) => new Date(millis).toLocaleTimeString("en-GB");
+
+/** The time of day, with the date unless it is today. */
+function moment(millis) {
+  const date = new Date(millis);
+  return date.toDateString() === new Date().toDateString() ? clock(millis) : date.toLocaleString("en-GB");
+}
+
+const hexOf = (base64) => [...atob(base64)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join("");
+
+/** Text, with escapes for the characters that would be invisible or would reorder the line; or hexadecimal digits. */
+const legible = (text, base64) =>
+  text?.replace(/[^\P{C}\n\t\u200d]/gu, (odd) => `\\u{${odd.codePointAt(0).toString(16)}}`) ?? `0x${hexOf(base64)}`;

@@ -34,8 +34,17 @@ pub(crate) use query::Query;
 
 const SCRIPTS: &[&str] = &[
     include_str!("draw.js"),
-    include_str!("ring.js"),
+    include_str!("ask.js"),
+    include_str!("summary.js"),
+    include_str!("members.js"),
+    include_str!("spread.js"),
     include_str!("chart.js"),
+    include_str!("slow.js"),
+    include_str!("clients.js"),
+    include_str!("keys.js"),
+    include_str!("keyspaces.js"),
+    include_str!("events.js"),
+    include_str!("node.js"),
     include_str!("look_up.js"),
     include_str!("browse.js"),
     include_str!("page.js"),

@@ -1,0 +1,18 @@
+// The sentences at the top: the cluster's status, an imbalance, and the cause of slow requests.
+
+function drawSummary({ is_well, text, remedy }, nodeName, imbalance, cause) {
+  const blamed = cause?.kind === "none" ? null : cause;
+  const isCalm = is_well && !imbalance && !blamed;
+  mark(part("summary"), "class", isCalm ? "well" : is_well ? "strained" : "unwell");
+  say(part("sentence"), text);
+  say(part("remedy"), remedy ?? "");
+  say(part("imbalance"), imbalance ?? "");
+  say(part("blame"), legible(blamed?.text ?? ""));
+  say(part("blame-remedy"), legible(blamed?.remedy ?? ""));
+  document.title = `${isCalm ? "" : "▲ "}${nodeName ? `${nodeName} · ` : ""}rondo`;
+
+  // A screen reader announces the sentences only when more than a number has changed.
+  const all = [text, imbalance, blamed?.text].filter(Boolean).join(" ");
+  const words = (sentences) => sentences.replace(/(?<![\w-])[\d.,]+/g, "");
+  if (words(part("spoken").textContent) !== words(all)) say(part("spoken"), all);
+}
