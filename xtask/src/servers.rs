@@ -64,8 +64,13 @@ impl Server {
     /// Starts a `redis-server`; `None` if it is not installed. With a directory it syncs each write to its log before
     /// it replies; otherwise it has no persistence.
     pub fn redis(durable_in: Option<&Path>) -> Result<Option<Server>, String> {
+        Server::like_redis("redis-server", durable_in)
+    }
+
+    /// Like [`Server::redis`], for another `program` with the same flags.
+    pub fn like_redis(program: &str, durable_in: Option<&Path>) -> Result<Option<Server>, String> {
         let address = free_address()?;
-        let mut command = Command::new("redis-server");
+        let mut command = Command::new(program);
         command
             .args(["--bind", "127.0.0.1", "--port", &address.port().to_string()])
             .args(["--save", "", "--daemonize", "no"])
@@ -83,7 +88,7 @@ impl Server {
         };
         let started = thread::scope(|scope| scope.spawn(start).join().expect("starting a process does not panic"));
         let Some(server) = started? else { return Ok(None) };
-        wait_for("redis-server", || TcpStream::connect(address).is_ok())?;
+        wait_for(program, || TcpStream::connect(address).is_ok())?;
         Ok(Some(server))
     }
 

@@ -52,15 +52,25 @@ impl Contestant {
     }
 }
 
+/// The servers of the Redis protocol, each with its names without and with a synced log.
+const PEERS: [(&str, [&str; 2]); 2] = [
+    ("redis-server", ["Redis", "Redis, appendfsync always"]),
+    ("valkey-server", ["Valkey", "Valkey, appendfsync always"]),
+];
+
 /// Compares this version with the program at `other`.
 pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
     let mut redis = Vec::new();
-    for (name, durable_in) in [("Redis", None), ("Redis, appendfsync always", Some(directory.path()))] {
-        redis.extend(Server::redis(durable_in)?.map(|server| (name, server)));
-    }
-    if redis.is_empty() {
-        report.note("redis-server is not on this machine; its columns are missing");
+    for (program, names) in PEERS {
+        let log = directory.path().join(program);
+        std::fs::create_dir(&log).map_err(|error| error.to_string())?;
+        for (name, durable_in) in names.into_iter().zip([None, Some(&*log)]) {
+            redis.extend(Server::like_redis(program, durable_in)?.map(|server| (name, server)));
+        }
+        if redis.iter().all(|(name, _)| *name != names[0]) {
+            report.note(&format!("{program} is not on this machine; its columns are missing"));
+        }
     }
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect::<Vec<_>>())] {
         let (ours, theirs) = (cluster(nodes, &[])?, Cluster::start(other, nodes, &[])?);
