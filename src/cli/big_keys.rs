@@ -16,7 +16,7 @@ pub(super) const HELP: &str = "Examples:
   rondo bigkeys --top 50 --json
 
 Each node reads the sizes of its keys, and no values, in a quarter of its store threads' time. The search ends within 30 seconds
-if this command is interrupted. The size of a key is that of all its siblings with their versions, before compression.
+if this command is interrupted and no page is open. The size of a key is that of all its siblings with their versions, before compression.
 Exits with 3 if a member or a part of the keys is missing from the report.";
 
 /// The steps of the progress bar.

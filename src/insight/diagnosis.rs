@@ -10,6 +10,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
 
 use super::evidence::{CoreEvidence, Evidence, Period};
+use super::questions::UNREACHABLE;
 use super::share;
 use crate::admin_api::insight::{LikeliestCause, ShownKey, Unanswered};
 
@@ -31,7 +32,7 @@ const RATE_MIN: f64 = 100.0;
 /// A rule, and whether it applies also while the objective is met and no core is saturated.
 type Rule = (fn(&Findings<'_>) -> Option<LikeliestCause>, bool);
 
-const RULES: [Rule; 11] = [
+const RULES: [Rule; 12] = [
     (silent_member, false),
     (huge_value, false),
     (core_taken, false),
@@ -41,6 +42,7 @@ const RULES: [Rule; 11] = [
     (flooding_user, false),
     (flooding_client, false),
     (saturated_core, false),
+    (unreachable_member, false),
     (background_job, false),
     (longest_wait, false),
 ];
@@ -67,7 +69,9 @@ pub(super) fn diagnose(findings: &Findings<'_>) -> LikeliestCause {
     let state = match (is_missed, findings.period.ago) {
         (false, _) if requests == 0 => "There are no requests".to_owned(),
         (false, _) => format!("The P99 is within {objective}"),
-        (true, 0) => format!("{percent} of the requests take longer than {objective}"),
+        (true, 0) => {
+            format!("In the last {} s, {percent} of the requests took longer than {objective}", findings.period.seconds)
+        }
         (true, ago) => {
             format!(
                 "{} ago, {percent} of the requests took longer than {objective}",
@@ -142,9 +146,17 @@ impl Findings<'_> {
 
 fn silent_member(findings: &Findings<'_>) -> Option<LikeliestCause> {
     // A member of an earlier version answers, if only with a refusal.
-    let Unanswered { node, why } = findings.unanswered.iter().find(|one| !one.why.contains("upgrade"))?;
+    findings.unanswered.iter().find(|one| one.why != UNREACHABLE && !one.why.contains("upgrade")).map(missing)
+}
+
+/// No request waits for a member that is known to be down, so it is a cause only through the load that it leaves behind.
+fn unreachable_member(findings: &Findings<'_>) -> Option<LikeliestCause> {
+    findings.unanswered.iter().find(|one| one.why == UNREACHABLE).map(missing)
+}
+
+fn missing(Unanswered { node, why }: &Unanswered) -> LikeliestCause {
     let remedy = format!("Check {node} with `rondo status`; the others take over its work.");
-    Some(blame("node", [node], format!("{node} does not answer ({why})"), Some(remedy)))
+    blame("node", [node], format!("{node} does not answer ({why})"), Some(remedy))
 }
 
 /// Huge values also delay the requests behind them, so a tenth of the late requests is enough.

@@ -112,3 +112,14 @@ fn a_disk_that_a_job_slows_down_is_the_fault_of_the_job() {
         "job n2"
     );
 }
+
+#[test]
+fn a_member_that_hangs_is_named_first_and_one_that_is_known_to_be_down_last() {
+    let kind = |why: &str, running| {
+        let (mut nodes, unanswered) = (cluster(5), [Unanswered { node: "n4".to_owned(), why: why.to_owned() }]);
+        nodes[0].1.cores[0].running = running;
+        let period = Period { ago: 0, seconds: 10, objective_micros: 10_000 };
+        diagnose(&Findings { nodes: &nodes, unanswered: &unanswered, period }).kind
+    };
+    assert_eq!([kind("no answer", 0.95), kind(UNREACHABLE, 0.95), kind(UNREACHABLE, 0.1)], ["node", "user", "node"]);
+}
