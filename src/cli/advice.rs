@@ -8,6 +8,7 @@ use indicatif::{HumanBytes, HumanDuration};
 use super::Table;
 use super::table::cells;
 use crate::admin_api::cluster::{Advice, AdviceReport};
+use crate::limits::{FORECAST_SAMPLES_MIN, TREND_INTERVAL};
 
 pub(super) const HELP: &str = "Example:
   rondo cluster advise
@@ -47,7 +48,9 @@ fn print_trends(out: &mut dyn Write, report: &AdviceReport) -> io::Result<()> {
     let time = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
     let Some(observed) = report.trends.iter().map(|trend| trend.observed_seconds).min() else { return Ok(()) };
     let table = Table::of(["member", "observed", "busiest core", "disk", "disk full in"], &report.trends, |trend| {
-        let full_in = trend.disk_full_in_seconds.map_or_else(|| "not in sight".to_owned(), time);
+        let is_known = FORECAST_SAMPLES_MIN as u64 * TREND_INTERVAL.as_secs() < trend.observed_seconds;
+        let otherwise = if is_known { "not in sight" } else { "not known yet" };
+        let full_in = trend.disk_full_in_seconds.map_or_else(|| otherwise.to_owned(), time);
         cells![trend.name, time(trend.observed_seconds), percent(trend.core_share), percent(trend.disk_share), full_in]
     });
     writeln!(out, "{table}")?;

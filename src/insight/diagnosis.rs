@@ -184,9 +184,7 @@ fn core_taken(findings: &Findings<'_>) -> Option<LikeliestCause> {
     let (shard, waiting) = (core.shard, percent(core.waiting));
     let text =
         format!("shard {shard} of {node} waits for its core {waiting} of the time, because other processes use it");
-    let remedy =
-        format!("Look at the processes and the CPU quota of {node}, or give it cores of its own with `cores`.");
-    (0.4 <= core.waiting).then(|| blame("core", [node], text, Some(remedy)))
+    (0.4 <= core.waiting).then(|| blame("core", [node], text, Some(shared_core_remedy(node))))
 }
 
 fn slow_disk(findings: &Findings<'_>) -> Option<LikeliestCause> {
@@ -274,9 +272,18 @@ fn saturated_core(findings: &Findings<'_>) -> Option<LikeliestCause> {
     if 1 < saturated {
         text += &format!("; so are {saturated} of the {all} shards");
     }
-    let remedy =
-        "`rondo clients` shows where the load comes from, and `rondo cluster advise` whether a node would help.";
-    Some(blame("core", [node], text, Some(remedy.to_owned())))
+    let remedy = match core.running < core.waiting {
+        true => shared_core_remedy(node),
+        false => {
+            "`rondo clients` shows where the load comes from, and `rondo cluster advise` whether a node would help."
+                .to_owned()
+        }
+    };
+    Some(blame("core", [node], text, Some(remedy)))
+}
+
+fn shared_core_remedy(node: &str) -> String {
+    format!("Look at the processes and the CPU quota of {node}, or give it cores of its own with `cores`.")
 }
 
 const JOB_REMEDY: &str =

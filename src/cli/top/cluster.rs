@@ -1,6 +1,6 @@
 //! The parts of `rondo top` that come from the reports on the whole cluster.
 
-use super::wrap;
+use super::{TEXT_COLUMNS, wrap};
 use crate::admin_api::insight::{
     CLIENTS, CLUSTER_HOT_KEYS, ClientsReport, ClusterHotKeys, ClusterLoad, LOAD, SLOW, SlowQuery, SlowReport,
 };
@@ -71,7 +71,9 @@ impl ClusterLook {
         let line = |title: &str, leaders: Vec<(String, f64)>| {
             let busy = leaders.into_iter().filter(|(_, rate)| 1.0 <= *rate).take(LEADERS);
             let busy: Vec<String> = busy.map(|(name, rate)| format!("{name} {}/s", count_cell(rate))).collect();
-            wrap(&format!("{title}: {}", busy.join(", "))).into_iter().next().filter(|_| !busy.is_empty())
+            let mut lines = (1..=busy.len()).rev().map(|count| format!("{title}: {}", busy[..count].join(", ")));
+            let shortest = lines.clone().next_back();
+            lines.find(|line| line.chars().count() <= TEXT_COLUMNS).or(shortest)
         };
         [line("busiest users", users.collect()), line("hottest keys", keys.collect())].into_iter().flatten().collect()
     }
