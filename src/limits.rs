@@ -370,6 +370,8 @@ pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 /// How long a report waits for the other members. Two rounds fit into the time that a command waits for a GET.
 pub(crate) const INSIGHT_WITHIN: Duration = Duration::from_secs(2);
 const _: () = assert!(2 * INSIGHT_WITHIN.as_millis() < HTTP_WITHIN.as_millis());
+/// How long a reload, or the closing of a connection, waits for them. It is less than [`ORDER_WITHIN`].
+pub(crate) const INSIGHT_COMMAND_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum entries of the lists in a report. Each answer of a member must fit into one call.
 pub(crate) const SLOW_LISTED_MAX: usize = 100;
 pub(crate) const CONNECTIONS_LISTED_MAX: usize = 100;

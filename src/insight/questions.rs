@@ -12,7 +12,7 @@ use super::{Insight, big_keys, clients, evidence, hot_keys, load, slow, trend};
 use crate::admin_api::insight::{RecordedCommand, SlowQuery, Unanswered};
 use crate::admin_api::json_of;
 use crate::jobs::calls::{CallKind, ask_meanwhile};
-use crate::limits::INSIGHT_WITHIN;
+use crate::limits::{INSIGHT_COMMAND_WITHIN, INSIGHT_WITHIN};
 
 /// The names and fields are part of the wire format.
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -77,14 +77,16 @@ impl Insight {
         self.ask(node, question, |_| true)
     }
 
-    /// Asks the members whose names `is_asked` accepts, which may include this node. It takes [`INSIGHT_WITHIN`] at most.
+    /// Asks the members whose names `is_asked` accepts, which may include this node.
     pub(super) fn ask<A: DeserializeOwned>(
         &self,
         node: &Node,
         question: &Question,
         is_asked: impl Fn(&str) -> bool,
     ) -> Answers<A> {
-        self.ask_within(node, (question, INSIGHT_WITHIN), is_asked)
+        // A command is worth a longer wait than a report, because its outcome is unknown otherwise.
+        let is_command = matches!(question, Question::Close { .. } | Question::Reload);
+        self.ask_within(node, (question, if is_command { INSIGHT_COMMAND_WITHIN } else { INSIGHT_WITHIN }), is_asked)
     }
 
     pub(super) fn ask_within<A: DeserializeOwned>(

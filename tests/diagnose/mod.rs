@@ -12,7 +12,7 @@ use crate::support::account::patient;
 use crate::support::http::Http;
 use crate::support::shell::Shell;
 use crate::support::users::{User, ask, report};
-use crate::support::{TestCluster, TestNode, eventually, json_of, redis};
+use crate::support::{TestCluster, TestNode, eventually, redis};
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
@@ -57,13 +57,19 @@ fn any_node_names_the_senders_of_each_protocol_and_shows_keys_only_to_their_read
     assert_eq!(json!(senders.each_ref().map(about)), expected);
     assert_eq!(senders[2]["address"], *web_address);
 
+    await_report(n0, &["bigkeys"], |report| report.is_object().then_some(()));
     for route in ["slow", "hotkeys", "bigkeys"] {
-        ask(n0, &["bigkeys"]);
-        let seen = watcher.http(&mut Http::connect(n1.admin), &format!("GET /cluster/{route}"), b"");
-        let seen = seen.json().to_string();
         assert!(
-            !seen.contains("secret") && !seen.contains("c2VjcmV0") && (route == "hotkeys" || seen.contains("cart:1")),
-            "{seen}"
+            eventually(|| {
+                work();
+                let seen = watcher
+                    .http(&mut Http::connect(n1.admin), &format!("GET /cluster/{route}"), b"")
+                    .json()
+                    .to_string();
+                assert!(!seen.contains("secret") && !seen.contains("c2VjcmV0"), "{seen}");
+                seen.contains("cart:1") && seen.contains("\"base64\":null")
+            }),
+            "{route}"
         );
     }
 
@@ -242,8 +248,8 @@ fn the_commands_of_the_manual_run_as_written() {
     assert!(10 < commands.len());
     for command in commands {
         if command.contains("n2/196608") {
-            let open = json_of(&cluster.nodes()[0].order(&["clients", "--user", "shop", "--json"]));
-            shell.define("n2/196608", open["connections"][0]["id"].as_str().expect("the client is connected"));
+            let first = |open: &Value| open["connections"][0]["id"].as_str().map(str::to_owned);
+            shell.define("n2/196608", await_report(&cluster.nodes()[0], &["clients", "--user", "shop"], first));
         }
         shell.wait_for(command, 0, "");
     }

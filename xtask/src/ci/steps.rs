@@ -73,9 +73,11 @@ pub const STEPS: &[Step] = &[
     step(
         "second-tier",
         Waiting,
-        Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories::"),
+        Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories:: --skip ::troubles::"),
     )
     .after(&["dist"]),
+    // These tests take both cores at a raised priority, which would starve any test beside them.
+    step("troubles", Foreground, Cargo("test --workspace --tests -- --ignored ::troubles:: --test-threads 1")),
     step("checked", Background, Cargo("build-checked -q")),
     step("readme", Foreground, Call(first_command::check)).after(&["release"]),
     step("instructions", Foreground, Call(instructions::check)),
