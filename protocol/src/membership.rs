@@ -1,4 +1,4 @@
-//! What a shard knows of the cluster: its own position, the current view, and the peers that it can reach.
+//! A shard's knowledge of the cluster: its own position, the current view, and the peers that it can reach.
 //!
 //! Operations only read this state. `ShardCore` changes it when a view or a link changes.
 

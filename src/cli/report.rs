@@ -1,4 +1,4 @@
-//! What the commands that report on the whole cluster have in common.
+//! Table cells and the exit code of the commands that report on the whole cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What one member has measured in a period: the facts from which [`super::diagnosis`] names a cause.
+//! One member's measurements of a period: the facts from which [`super::diagnosis`] names a cause.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

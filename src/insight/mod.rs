@@ -35,7 +35,7 @@ use commands::CommandRecord;
 use questions::{Answers, Question};
 pub(crate) use shown_key::MayRead;
 
-/// What this node knows about itself beside the state of its shards.
+/// The state of this node that the reports need beside that of its shards.
 pub(crate) struct Insight {
     jobs: Arc<Jobs>,
     rest: Arc<RestTotals>,

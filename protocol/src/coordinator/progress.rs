@@ -2,7 +2,7 @@
 
 use crate::now::Instant;
 
-/// What an operation reports after handling an event: whether it is still waiting, has replied, or has ended.
+/// The state of an operation after an event: it is still waiting, has replied, or has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Progress {

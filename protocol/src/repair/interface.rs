@@ -1,4 +1,4 @@
-//! What requests, watches and the shard's driver can report to repair, and ask of it.
+//! The interface of repair for requests, watches and the shard's driver.
 
 use core::num::NonZeroU16;
 use core::time::Duration;

@@ -71,7 +71,7 @@ pub fn quota_id(name: &str) -> u64 {
     xxhash_rust::xxh3::xxh3_64(name.as_bytes())
 }
 
-/// What one node measures of the users and keyspaces that have quotas.
+/// One node's measurements of the users and keyspaces that have quotas.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct QuotaReport {
     /// The users that have sent requests to the node in the last seconds.

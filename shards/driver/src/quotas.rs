@@ -29,7 +29,7 @@ use crate::control::CONTROL;
 use crate::limits::{QUOTA_INTERVAL, QUOTA_INTERVAL_PER_NODE, QUOTA_INTERVALS_KEPT};
 use crate::shard::Shard;
 
-/// What one shard has measured for the quotas.
+/// One shard's measurements for the quotas.
 #[derive(Clone, Debug)]
 pub struct ShardUse {
     pub shard: ShardIndex,

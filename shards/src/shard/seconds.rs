@@ -1,4 +1,4 @@
-//! What a shard has done in each of the last seconds: its requests, and the core, disk and links that they waited for.
+//! A summary of each of a shard's last seconds: its requests, and the core, disk and links that they waited for.
 
 use core::cmp::Reverse;
 use core::time::Duration;

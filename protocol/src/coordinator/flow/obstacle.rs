@@ -6,7 +6,7 @@ use crate::coordinator::plan::Plan;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::planted::{Planted, is_planted};
 
-/// What keeps a write from starting.
+/// The reason why a write cannot start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
     ClosedWindow,

@@ -1,4 +1,4 @@
-//! What a shard's clients have done in each of the last seconds, and who is connected now.
+//! The requests of a shard's clients in each of the last seconds, and the open connections.
 
 use core::cmp::Reverse;
 use core::net::SocketAddr;
