@@ -7,8 +7,9 @@ use core::fmt::Write;
 use core::ops::Range;
 
 use crate::arguments::Arguments;
-use crate::commands::{CommandError, KeyList, ListReply};
+use crate::commands::{KeyList, ListReply};
 use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::facts::{ClientFacts, NodeFacts};
 use crate::reply::Reply;
 use crate::slots::{SLOTS, share, slot_of};

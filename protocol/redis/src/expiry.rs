@@ -3,8 +3,8 @@
 use core::ops::Range;
 
 use crate::arguments::Arguments;
-use crate::commands::CommandError;
 use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::limits::EXPIRY_MAX;
 
 /// The default and maximum TTL of a keyspace, in milliseconds. `None` means unlimited.

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::commands::CommandError;
 use crate::decimal;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::glob::matches;
 use crate::key_state::KeyState;

@@ -1,9 +1,8 @@
 //! Introspection commands: `INFO`, `CONFIG GET` and `COMMAND`.
 
 use crate::arguments::Arguments;
-use crate::commands::{
-    COMMANDS, CommandError, CommandInfo, CommandKind, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS, find,
-};
+use crate::commands::{COMMANDS, CommandInfo, CommandKind, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS, find};
+use crate::error::CommandError;
 use crate::facts::{NodeFacts, NodeSnapshot};
 use crate::glob::matches;
 use crate::reply::Reply;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::commands::CommandError;
+use crate::error::CommandError;
 use crate::expiry::{Moment, TimeUnit};
 use crate::hash::HashCommand;
 use crate::key_state::KeyState;
@@ -293,7 +293,7 @@ impl KeyCommand {
             KeyCommand::Persist => {
                 let is_changed = state.value.is_some() && state.expires_at.is_some();
                 if is_changed && moment.lifetimes.longest.is_some() {
-                    return Err(CommandError::no_eternity(moment));
+                    return Err(CommandError::no_eternity(moment.lifetimes.longest));
                 }
                 reply.integer(is_changed.into());
                 state.expires_at = None;

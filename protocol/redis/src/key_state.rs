@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::commands::CommandError;
+use crate::error::CommandError;
 use crate::stored::{encode_hash, encode_string, fields_of, text_of};
 
 /// The value and expiry of a key. The default is an absent key.

@@ -17,23 +17,28 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod access;
 mod arguments;
 mod cluster;
 mod command_stats;
 mod commands;
 mod decimal;
+mod error;
 mod expiry;
 mod facts;
 mod glob;
 mod hash;
 mod info;
 mod key_command;
+mod key_request;
 mod key_state;
 pub mod limits;
 mod parser;
+mod queued;
 mod random_fields;
 mod reply;
 mod script;
+mod script_key;
 mod sentinel;
 mod session;
 mod slots;
@@ -41,22 +46,26 @@ mod stored;
 mod strings;
 mod subscriptions;
 
+pub use access::KeyAccess;
 pub use arguments::Arguments;
 pub use cluster::{ClusterNode, ClusterNodes};
 pub use command_stats::{CommandIndex, CommandStats};
 pub use commands::{
-    CommandError, Flushed, Hello, InquiryTopic, Joined, KeyAccess, KeyList, KeyRequest, ListReply, RedisCredentials,
-    SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS,
+    Flushed, Hello, InquiryTopic, KeyList, ListReply, RedisCredentials, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS,
 };
+pub use error::CommandError;
 pub use expiry::{Lifetimes, Moment, TimeUnit};
 pub use facts::{ClientFacts, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
 pub use glob::{matches, prefix};
 pub use hash::{HashCommand, hash_of, value_of_hash};
 pub use key_command::{ExpireCondition, KeyCommand, Set, SetCondition, SetReply};
+pub use key_request::{Joined, KeyRequest};
 pub use key_state::KeyState;
 pub use parser::{Parser, ProtocolError, read_get};
+pub use queued::Queued;
 pub use random_fields::RandomFields;
 pub use reply::{Protocol, Reply};
-pub use script::{Script, ScriptKey, ScriptSource, ScriptTask, ScriptTransaction};
-pub use session::{Queued, RespSession, Step, Transaction, TransactionScope, WatchState};
+pub use script::{Script, ScriptSource, ScriptTask, ScriptTransaction};
+pub use script_key::ScriptKey;
+pub use session::{RespSession, Step, Transaction, TransactionScope, WatchState};
 pub use stored::{encode_string, text_of};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::commands::CommandError;
+use crate::error::CommandError;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::reply::Reply;
 

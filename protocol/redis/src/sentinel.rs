@@ -4,7 +4,7 @@
 //! that lists several nodes as Sentinels fails over to another node when its current one is down or names no master.
 
 use crate::arguments::Arguments;
-use crate::commands::CommandError;
+use crate::error::CommandError;
 use crate::facts::{ClientFacts, NodeFacts};
 use crate::reply::Reply;
 

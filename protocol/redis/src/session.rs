@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::access::KeyAccess;
 use crate::arguments::Arguments;
 use crate::cluster::cluster;
-use crate::commands::{CommandError, ConnectionCommand, Hello, KeyAccess, KeyList, ListReply, Request, parse};
+use crate::commands::{ConnectionCommand, Hello, KeyList, ListReply, Request, parse};
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::facts::{ClientFacts, DATABASES, NodeFacts};
 use crate::info;
@@ -19,7 +21,7 @@ use crate::reply::{Protocol, Reply};
 use crate::sentinel::sentinel;
 use crate::subscriptions::Subscriptions;
 use client::check_name;
-pub use step::{Queued, Step};
+pub use step::Step;
 pub use transaction::{Transaction, TransactionScope};
 pub use watch::WatchState;
 

@@ -2,8 +2,8 @@
 
 use bytes::BytesMut;
 
-use crate::commands::CommandError;
 use crate::decimal;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::key_command::{Set, SetReply};
 use crate::key_state::KeyState;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::commands::CommandError;
+use crate::error::CommandError;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Reply;
 

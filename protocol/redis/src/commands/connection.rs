@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use super::{CommandError, Flushed, InquiryTopic, KeyList, Request, inquiries};
+use super::{Flushed, InquiryTopic, KeyList, Request, inquiries};
 use crate::arguments::Arguments;
 use crate::commands::keys::key_of;
 use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::reply::Protocol;
 use crate::script::ScriptTask;

@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 
+use super::Request;
 use super::keys::{check_fraction, key_of, number};
 use super::lists::{ScanOptions, scan_options};
-use super::{CommandError, KeyRequest, Request};
 use crate::arguments::Arguments;
 use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::hash::HashCommand;
 use crate::key_command::KeyCommand;
+use crate::key_request::KeyRequest;
 use crate::random_fields::RandomFields;
 
 type Parsed = Result<Request, CommandError>;

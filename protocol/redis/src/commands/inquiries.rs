@@ -1,8 +1,9 @@
 //! Parses `CLIENT LIST` and `SLOWLOG`, which ask about all connections of the node.
 
-use super::{CommandError, ConnectionCommand, Request};
+use super::{ConnectionCommand, Request};
 use crate::arguments::Arguments;
 use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 
 /// The time from which a request is in the `SLOWLOG`, in microseconds. It is the default of Redis.

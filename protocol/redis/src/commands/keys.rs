@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 
+use super::Request;
 use super::options::{getex_expiry, plain_set, set_of, value_of};
-use super::{CommandError, Joined, KeyRequest, Request};
 use crate::arguments::Arguments;
 use crate::decimal::{float, integer, is_infinity};
+use crate::error::CommandError;
 use crate::expiry::{Moment, TimeUnit};
 use crate::key_command::{ExpireCondition, KeyCommand, Set, SetCondition, SetReply};
+use crate::key_request::{Joined, KeyRequest};
 use crate::limits::KEY_BYTES_MAX;
 
 type Parsed = Result<Request, CommandError>;

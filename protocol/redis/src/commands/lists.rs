@@ -4,10 +4,10 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::error::lower;
-use super::{CommandError, ConnectionCommand, Request};
+use super::{ConnectionCommand, Request};
 use crate::arguments::Arguments;
 use crate::decimal::integer;
+use crate::error::{CommandError, lower};
 use crate::expiry::Moment;
 use crate::glob::matches;
 use crate::slots::slot_of;

@@ -1,7 +1,6 @@
 //! Parses Redis commands into validated requests.
 
 mod connection;
-mod error;
 mod hashes;
 mod inquiries;
 mod keys;
@@ -11,17 +10,13 @@ mod refused;
 mod scripts;
 mod table;
 
-use bytes::Bytes;
-
 use crate::arguments::Arguments;
-use crate::decimal::integer;
+use crate::error::CommandError;
 use crate::expiry::Moment;
-use crate::key_command::KeyCommand;
-use crate::reply::{Protocol, Reply};
+use crate::key_request::KeyRequest;
 
 pub(crate) use connection::ClientCommand;
 pub use connection::{ConnectionCommand, Hello, RedisCredentials};
-pub use error::CommandError;
 pub use inquiries::{InquiryTopic, SLOWLOG_ENTRIES_MAX, SLOWLOG_FROM_MICROS};
 pub use lists::{Flushed, KeyList, ListReply};
 pub(crate) use scripts::parse_in_script;
@@ -34,111 +29,9 @@ pub enum Request {
     Connection(ConnectionCommand),
 }
 
-/// A Redis request that accesses keys. It is either one command on one key, or a multi-key command such as `MGET`,
-/// split into one command per key.
-#[derive(Clone, PartialEq, Debug)]
-pub enum KeyRequest {
-    One(Bytes, KeyCommand),
-    Many(Vec<(Bytes, KeyCommand)>, Joined),
-}
-
-/// Whether a command reads or writes keys, which determines the permission that it needs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum KeyAccess {
-    Read,
-    Write,
-}
-
-/// How the replies for several keys are combined. If there are errors, the first one is the reply.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Joined {
-    /// An array of the replies.
-    Array,
-    /// The sum of the integer replies.
-    Sum,
-    /// A single `OK`, if the command succeeded for every key.
-    Ok,
-}
-
 /// Parses and validates a command. It must have at least one argument, its name.
 pub(crate) fn parse(arguments: &Arguments, moment: &Moment) -> Result<Request, CommandError> {
     let Some(info) = find(&arguments[0]) else { return Err(refused::unknown(arguments).into_aborting()) };
     info.check_arity(arguments).map_err(CommandError::into_aborting)?;
     (info.parse)(arguments, moment)
 }
-
-impl Joined {
-    /// Combines the per-key replies of a multi-key command, and appends the result to `out`. Calls `append` with each
-    /// key index below `count` to produce that key's reply.
-    pub fn join(
-        self,
-        count: usize,
-        protocol: Protocol,
-        out: &mut Vec<u8>,
-        mut append: impl FnMut(usize, &mut Vec<u8>),
-    ) {
-        let (start, mut sum) = (out.len(), 0);
-        if self == Joined::Array {
-            Reply::new(out, protocol).array(count);
-        }
-        for index in 0..count {
-            let before = out.len();
-            append(index, out);
-            if out[before] == b'-' {
-                drop(out.drain(start..before));
-                return;
-            }
-            if self != Joined::Array {
-                let digits = out[before..].strip_prefix(b":").and_then(|number| number.strip_suffix(b"\r\n"));
-                sum += digits.and_then(integer).unwrap_or_default();
-                out.truncate(before);
-            }
-        }
-        match self {
-            Joined::Array => {}
-            Joined::Sum => Reply::new(out, protocol).integer(sum),
-            Joined::Ok => Reply::new(out, protocol).ok(),
-        }
-    }
-}
-
-impl KeyRequest {
-    /// Iterates over the keys of this request, each with the command to apply to it.
-    pub fn items(&self) -> impl ExactSizeIterator<Item = (&Bytes, &KeyCommand)> + Clone {
-        let (one, many) = match self {
-            KeyRequest::One(key, command) => (Some((key, command)), &[][..]),
-            KeyRequest::Many(items, _) => (None, &items[..]),
-        };
-        Items { one, many: many.iter() }
-    }
-
-    pub fn access(&self) -> KeyAccess {
-        if self.items().all(|(_, command)| command.is_read()) { KeyAccess::Read } else { KeyAccess::Write }
-    }
-
-    /// Returns the number of bytes of memory that this request occupies.
-    pub fn size(&self) -> usize {
-        self.items().map(|(key, command)| key.len() + command.size() + size_of::<(Bytes, KeyCommand)>()).sum()
-    }
-}
-
-#[derive(Clone)]
-struct Items<'a> {
-    one: Option<(&'a Bytes, &'a KeyCommand)>,
-    many: core::slice::Iter<'a, (Bytes, KeyCommand)>,
-}
-
-impl<'a> Iterator for Items<'a> {
-    type Item = (&'a Bytes, &'a KeyCommand);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.one.take().or_else(|| self.many.next().map(|(key, command)| (key, command)))
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        let length = usize::from(self.one.is_some()) + self.many.len();
-        (length, Some(length))
-    }
-}
-
-impl ExactSizeIterator for Items<'_> {}

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::CommandError;
 use crate::arguments::Arguments;
+use crate::error::CommandError;
 use crate::expiry::{Moment, TimeUnit};
 use crate::key_command::{Set, SetCondition, SetReply};
 
@@ -54,7 +54,9 @@ pub(super) fn plain_set(value: Bytes, expires_at: Option<u64>) -> Set {
 pub(super) fn getex_expiry(arguments: &Arguments, moment: &Moment) -> Result<Option<Option<u64>>, CommandError> {
     match arguments.len() {
         2 => Ok(None),
-        3 if arguments.is(2, "PERSIST") && moment.lifetimes.longest.is_some() => Err(CommandError::no_eternity(moment)),
+        3 if arguments.is(2, "PERSIST") && moment.lifetimes.longest.is_some() => {
+            Err(CommandError::no_eternity(moment.lifetimes.longest))
+        }
         3 if arguments.is(2, "PERSIST") => Ok(Some(None)),
         4 => {
             let unit = TimeUnit::of(&arguments[2]).ok_or(CommandError::SYNTAX)?;

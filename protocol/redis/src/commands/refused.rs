@@ -1,8 +1,7 @@
 //! Redis commands that rondo does not support, with the reasons.
 
-use super::CommandError;
-use super::error::lower;
 use crate::arguments::Arguments;
+use crate::error::{CommandError, lower};
 
 /// The unsupported Redis commands, in groups. Each group has the explanation that its error message gives.
 const LACKING: &[(&str, &[&str])] = &[

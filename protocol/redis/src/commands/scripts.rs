@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::error::lower;
 use super::keys::key_of;
 use super::table::find;
-use super::{CommandError, ConnectionCommand, Request, parse};
+use super::{ConnectionCommand, Request, parse};
 use crate::arguments::Arguments;
 use crate::decimal::integer;
+use crate::error::{CommandError, lower};
 use crate::expiry::Moment;
 use crate::limits::{SCRIPT_ARGUMENT_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::script::{Script, ScriptSource, ScriptTask};

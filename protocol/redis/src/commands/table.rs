@@ -1,7 +1,8 @@
 //! The table of all commands.
 
-use super::{CommandError, Request, connection, hashes, inquiries, keys, lists, scripts};
+use super::{Request, connection, hashes, inquiries, keys, lists, scripts};
 use crate::arguments::Arguments;
+use crate::error::CommandError;
 use crate::expiry::Moment;
 
 /// A command, as `COMMAND` describes it.

@@ -1,7 +1,8 @@
 //! The `HELLO` and `CLIENT` commands.
 
 use super::RespSession;
-use crate::commands::{ClientCommand, CommandError, Hello};
+use crate::commands::{ClientCommand, Hello};
+use crate::error::CommandError;
 use crate::expiry::Moment;
 use crate::facts::{ClientFacts, NodeFacts};
 use crate::info::REDIS_VERSION;

@@ -5,17 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Transaction;
-use crate::commands::{Flushed, Hello, InquiryTopic, KeyList, KeyRequest, RedisCredentials};
+use crate::commands::{Flushed, Hello, InquiryTopic, KeyList, RedisCredentials};
+use crate::key_request::KeyRequest;
 use crate::script::ScriptTask;
-
-/// One parsed command of a single-key `MULTI` transaction.
-#[derive(Clone, PartialEq, Debug)]
-pub enum Queued {
-    /// A command that names no key. It has already been answered, and this is its encoded reply.
-    Answered(Bytes),
-    Keys(KeyRequest),
-    Script(Arc<ScriptTask>),
-}
 
 /// The work that remains for the caller after the session has handled a command.
 #[derive(Debug)]
@@ -46,18 +38,6 @@ pub enum Step {
     Script(Arc<ScriptTask>),
     /// `WAIT`: reply with the number of other replicas that have the last write.
     Wait,
-}
-
-impl Queued {
-    /// Returns the number of bytes of memory that this queued command occupies.
-    pub fn size(&self) -> usize {
-        size_of::<Queued>()
-            + match self {
-                Queued::Answered(reply) => reply.len(),
-                Queued::Keys(request) => request.size(),
-                Queued::Script(task) => task.size(),
-            }
-    }
 }
 
 impl Step {

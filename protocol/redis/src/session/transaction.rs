@@ -8,8 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{WatchState, select};
+use crate::access::KeyAccess;
 use crate::arguments::Arguments;
-use crate::commands::{ClientCommand, CommandError, ConnectionCommand, KeyAccess, Request};
+use crate::commands::{ClientCommand, ConnectionCommand, Request};
+use crate::error::CommandError;
 use crate::facts::RedisRules;
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::parser::Parser;

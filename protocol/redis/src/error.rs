@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use super::KeyAccess;
-use crate::expiry::Moment;
+use crate::access::KeyAccess;
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// Why a command is refused. Nothing has changed.
@@ -91,8 +90,8 @@ impl CommandError {
         CommandError::aborting(format!("ERR invalid expire time: this keyspace keeps values for at most {seconds} s"))
     }
 
-    pub(crate) fn no_eternity(moment: &Moment) -> CommandError {
-        CommandError::lives_too_long(moment.lifetimes.longest.unwrap_or_default())
+    pub(crate) fn no_eternity(longest: Option<u64>) -> CommandError {
+        CommandError::lives_too_long(longest.unwrap_or_default())
     }
 
     /// Returns the error for a script that uses a key which is not in its `KEYS`.
@@ -114,7 +113,7 @@ impl fmt::Display for CommandError {
 }
 
 /// Formats a client-supplied name for an error message: truncates it, converts it to lower case and escapes it.
-pub(super) fn lower(name: &[u8]) -> String {
+pub(crate) fn lower(name: &[u8]) -> String {
     name[..name.len().min(128)].to_ascii_lowercase().escape_ascii().to_string()
 }
 
