@@ -19,7 +19,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 
-use crate::control::CONTROL;
+use crate::cluster::control::CONTROL;
 use crate::limits::{CALL_WITHIN_MAX, CALLS_MAX};
 use crate::output::{Output, Outputs};
 use crate::shard::Shard;

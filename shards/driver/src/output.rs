@@ -10,7 +10,7 @@ use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_storage::{PageRead, StoreRequest};
 
 use crate::calls::{CallAnswer, CallFailure, CallerTicket};
-use crate::device_reads::ReadId;
+use crate::disk::device_reads::ReadId;
 use crate::log::LogTask;
 
 /// The outputs of one step of the shard. Outputs of the same kind are in order. The caller owns and reuses the buffer.

@@ -11,8 +11,8 @@ use rondo_protocol::wire::request::DataRequest;
 
 use super::limiter::Limiter;
 use super::limits::{ACCOUNTS_MAX, USERS_COUNTED_MAX};
-use super::usage::{Meter, Usage};
-use crate::quotas::QuotaShares;
+use super::stats::usage::{Meter, Usage};
+use crate::cluster::quotas::QuotaShares;
 
 /// The index of a user's account. The default is that of the clients without a login.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

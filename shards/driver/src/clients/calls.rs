@@ -13,7 +13,7 @@ use rondo_protocol::wire::BatchKind;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
 
-use super::answers::KeyspacePlace;
+use super::stats::answers::KeyspacePlace;
 
 const _: () = assert!(BATCH_ITEMS_MAX <= u16::MAX as usize + 1);
 

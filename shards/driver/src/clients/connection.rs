@@ -25,8 +25,8 @@ use super::codec::{Codec, Wish};
 use super::fair_share::ShareUse;
 use super::label::ClientLabel;
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
-use super::usage::Meter;
-use crate::outgoing::Outgoing;
+use super::stats::usage::Meter;
+use crate::buffers::outgoing::Outgoing;
 
 /// The event that a client connection needs before it can make progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -17,8 +17,6 @@ use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, GetFrame, ServerHello};
 
 use super::accounts::{AccountIndex, Accounts};
-use super::activity::Activity;
-use super::answers::{KeyspacePlace, ReplyCounters};
 use super::binary::{BinaryGets, next_command};
 use super::calls::{Call, RequestKind};
 use super::codec::Codec;
@@ -29,9 +27,11 @@ use super::limits::{CLOSED_LABELS_KEPT, TURN_REQUESTS_MAX};
 use super::lone_gets::LoneGets;
 use super::lookahead::Lookahead;
 use super::retry::Repeated;
-use super::slow::SlowRequests;
+use super::stats::activity::Activity;
+use super::stats::answers::{KeyspacePlace, ReplyCounters};
+use super::stats::slow::SlowRequests;
 use super::{ClientCounters, ClientGreeting, ClientWork, LocalReads};
-use crate::receive_buffer::ReceiveBuffer;
+use crate::buffers::receive_buffer::ReceiveBuffer;
 
 #[derive(Debug)]
 pub(super) struct Connections {

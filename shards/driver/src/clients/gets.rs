@@ -16,10 +16,10 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{GetFrame, HEADER_BYTES};
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-use super::answers::KeyspacePlace;
 use super::binary::{Command, Received};
 use super::calls::{RequestKind, found_bytes};
 use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, TURN_REQUESTS_MAX};
+use super::stats::answers::KeyspacePlace;
 use super::{Answered, Connections};
 
 /// Read access to the objects that a shard holds in memory.

@@ -1,6 +1,6 @@
 //! The rate limiter of one user on one shard: a token bucket for requests, and one for bytes.
 //!
-//! The rates of a user's buckets on all shards add up to the quota ([`crate::quotas`]):
+//! The rates of a user's buckets on all shards add up to the quota ([`crate::cluster::quotas`]):
 //!
 //! - At or above the quota, a shard's rate is its share of the demand.
 //! - Below it, a shard gets its demand and a part of the rest. Its bucket saves up to a second of the whole quota, which
@@ -15,7 +15,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::topology::UserQuota;
 use rondo_protocol::wire::quota::{QuotaDemand, QuotaRefusal};
 
-use super::usage::Usage;
+use super::stats::usage::Usage;
 
 /// The time for which a bucket saves while the demand exceeds the quota, in seconds. It covers the delay of a refusal.
 const SAVED_WHEN_OVER: f64 = 0.2;

@@ -7,7 +7,7 @@ use rondo_protocol::limits::{
     REQUEST_TIMEOUT_MAX, USERS_MAX, VALUE_BYTES_MAX,
 };
 
-use crate::outgoing::KEPT_BYTES_MAX;
+use crate::buffers::outgoing::KEPT_BYTES_MAX;
 
 /// Maximum memory per client connection, in bytes. It covers the requests in progress, their expected replies, and
 /// unsent replies. At the limit the connection starts no further request.

@@ -20,8 +20,6 @@
 
 mod accounting;
 mod accounts;
-mod activity;
-mod answers;
 mod backpressure;
 mod binary;
 mod calls;
@@ -40,10 +38,9 @@ mod lookahead;
 mod redis;
 mod requests;
 mod retry;
-mod slow;
+mod stats;
 #[cfg(test)]
 mod tests;
-mod usage;
 mod watch;
 
 use core::num::NonZeroU16;
@@ -65,10 +62,8 @@ use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
 use rondo_redis::{Hello, RedisCredentials};
 
+use crate::cluster::quotas::QuotaShares;
 use crate::limits::QUOTA_INTERVAL;
-use crate::quotas::QuotaShares;
-pub use activity::{ClientCensus, ClientSecond, ListedConnection};
-pub use answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
 use binary::Reply;
 pub use calls::{Destination, RequestKind};
 pub use connection::Next;
@@ -82,8 +77,10 @@ pub(crate) use redis::database_keyspace;
 pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall};
 pub use requests::busy;
 pub use rondo_redis::{ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
-pub use slow::{SlowRequest, SlowRequests};
-pub use usage::{Meter, Usage, UsageRate};
+pub use stats::activity::{ClientCensus, ClientSecond, ListedConnection};
+pub use stats::answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
+pub use stats::slow::{SlowRequest, SlowRequests};
+pub use stats::usage::{Meter, Usage, UsageRate};
 
 /// The connections that have completed the handshake, and their requests in progress.
 #[derive(Debug)]

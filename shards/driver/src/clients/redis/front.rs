@@ -15,11 +15,11 @@ use super::tasks::{Task, TaskKind};
 use super::texts::append_error;
 use super::turns::ScriptTurns;
 use super::{RedisClient, RedisConnection, RedisGreeting};
+use crate::buffers::outgoing::Outgoing;
 use crate::clients::Connections;
 use crate::clients::codec::{Codec, Demand};
 use crate::clients::connection::{Connection, ConnectionStage};
 use crate::clients::label::ClientProtocol;
-use crate::outgoing::Outgoing;
 
 #[derive(Debug, Default)]
 pub(in crate::clients) struct RedisFront {

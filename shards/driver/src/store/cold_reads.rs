@@ -1,5 +1,5 @@
 //! Sends requests to the store thread (the shard's background thread for storage work) and handles its answers. The
-//! requests are scans, bulk transfers, and the gets that [`crate::device_reads`] cannot finish. They are batched, and
+//! requests are scans, bulk transfers, and the gets that [`crate::disk::device_reads`] cannot finish. They are batched, and
 //! sent at the end of each event-loop iteration.
 
 use std::collections::BTreeSet;

@@ -11,9 +11,9 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::{DecodeError, PeerVersion, decode_message, next_frame};
 use rondo_storage::{FETCHED_TOGETHER_MAX, Purpose};
 
+use super::own_copies::Expected;
 use crate::calls::CallAnswer;
 use crate::output::Outputs;
-use crate::own_copies::Expected;
 use crate::shard::Shard;
 
 impl Shard {

@@ -13,7 +13,7 @@ use rondo_protocol::wire::request::{Level, QuorumKind};
 use rondo_redis::{ClusterNode, ClusterNodes, database_of};
 
 use crate::clients::database_keyspace;
-use crate::peers::is_loopback;
+use crate::cluster::introduction::is_loopback;
 use crate::shard::Shard;
 
 /// The addresses of a node, from which the external address of its Redis port is derived.

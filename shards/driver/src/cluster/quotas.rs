@@ -25,7 +25,7 @@ use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::quota::{QuotaDemand, QuotaReport, UserDemand, quota_id};
 
-use crate::control::CONTROL;
+use crate::cluster::control::CONTROL;
 use crate::limits::{QUOTA_INTERVAL, QUOTA_INTERVAL_PER_NODE, QUOTA_INTERVALS_KEPT};
 use crate::shard::Shard;
 

@@ -10,8 +10,8 @@ use ahash::AHashMap;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 
-use super::calls::RequestKind;
-use super::limits::KEYSPACES_COUNTED_MAX;
+use crate::clients::calls::RequestKind;
+use crate::clients::limits::KEYSPACES_COUNTED_MAX;
 use crate::histogram::Histogram;
 
 /// The outcome of a request for its client.
@@ -128,14 +128,14 @@ impl ReplyCounters {
     }
 
     /// The latencies of all keyspaces and kinds of request.
-    pub(super) fn latency(&self) -> Histogram {
+    pub(in crate::clients) fn latency(&self) -> Histogram {
         let mut all = Histogram::default();
         self.keyspaces.iter().flat_map(|keyspace| &keyspace.latency).for_each(|latency| all.add(latency));
         all
     }
 
     /// Counts gets that have found a value.
-    pub(super) fn count_found(&mut self, keyspace: KeyspacePlace, count: u32) {
+    pub(in crate::clients) fn count_found(&mut self, keyspace: KeyspacePlace, count: u32) {
         let gets = &mut self.keyspaces[usize::from(keyspace.0)].requests[RequestKind::Get as usize];
         gets[AnswerOutcome::Done as usize] += u64::from(count);
     }
@@ -153,7 +153,7 @@ impl ReplyCounters {
     }
 
     /// Counts a refusal by its reason only, not by keyspace. This also works for commands without a valid key.
-    pub(super) fn count_refusal(&mut self, refusal: Refusal) {
+    pub(in crate::clients) fn count_refusal(&mut self, refusal: Refusal) {
         self.refusals[refusal as usize - 1] += 1;
     }
 }

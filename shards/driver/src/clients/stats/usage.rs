@@ -42,7 +42,7 @@ impl Usage {
         }
     }
 
-    pub(super) fn since(self, before: Usage) -> Usage {
+    pub(in crate::clients) fn since(self, before: Usage) -> Usage {
         Usage {
             requests: self.requests - before.requests,
             bytes: self.bytes - before.bytes,

@@ -1,5 +1,8 @@
 //! Tracks the condition of the disk, and tells the protocol core which kinds of writes the disk currently accepts.
 
+pub(crate) mod device_reads;
+pub(crate) mod device_share;
+
 use core::time::Duration;
 
 use rondo_protocol::Event;
@@ -7,7 +10,7 @@ use rondo_protocol::event::DiskState;
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::{DiskCondition, DiskReport, Room, StoreJob, Takes};
 
-use crate::log_tasks::since_start;
+use crate::log::tasks::since_start;
 use crate::output::Outputs;
 use crate::shard::Shard;
 

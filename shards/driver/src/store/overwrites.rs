@@ -17,7 +17,7 @@ use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::ObjectKey;
 
 use crate::shard::Shard;
-use crate::shortcuts::Shortcut;
+use crate::store::shortcuts::Shortcut;
 
 #[derive(Debug, Default)]
 pub(crate) struct Floor {

@@ -9,11 +9,11 @@ use rondo_protocol::hot_keys::Hottest;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
 
-use super::label::{ClientLabel, ClientProtocol};
-use super::limits::{CONNECTIONS_LISTED_MAX, SECONDS_KEPT, USERS_OF_SECOND_MAX};
 use super::slow::SlowRequests;
 use super::usage::{Meter, Usage};
-use super::{Clients, Connection};
+use crate::clients::label::{ClientLabel, ClientProtocol};
+use crate::clients::limits::{CONNECTIONS_LISTED_MAX, SECONDS_KEPT, USERS_OF_SECOND_MAX};
+use crate::clients::{Clients, Connection};
 use crate::histogram::Histogram;
 
 /// The requests of a shard's clients in about one second.
@@ -32,9 +32,9 @@ pub struct ClientSecond {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Activity {
+pub(in crate::clients) struct Activity {
     /// At most [`SECONDS_KEPT`], oldest first.
-    pub(super) seconds: VecDeque<Arc<ClientSecond>>,
+    pub(in crate::clients) seconds: VecDeque<Arc<ClientSecond>>,
     /// The latencies up to the end of the last second.
     latency: Histogram,
 }

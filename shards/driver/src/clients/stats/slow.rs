@@ -9,9 +9,9 @@ use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::Token;
 
-use super::calls::{Call, RequestKind};
-use super::label::ClientLabel;
-use super::limits::{SLOW_KEY_BYTES_MAX, SLOW_REQUESTS_KEPT};
+use crate::clients::calls::{Call, RequestKind};
+use crate::clients::label::ClientLabel;
+use crate::clients::limits::{SLOW_KEY_BYTES_MAX, SLOW_REQUESTS_KEPT};
 
 /// A slow request. The durations `queue`, `disk`, `replicas` and `reply` are consecutive stages of the request, and add
 /// up to `took`. For a batch they describe the item that was answered last.
@@ -52,7 +52,7 @@ pub struct SlowRequests {
 }
 
 impl SlowRequest {
-    pub(super) fn new(call: &Call, user: Arc<str>, client: Arc<ClientLabel>, now: Instant) -> SlowRequest {
+    pub(in crate::clients) fn new(call: &Call, user: Arc<str>, client: Arc<ClientLabel>, now: Instant) -> SlowRequest {
         let Call { kind, token, arrived, moved_bytes: bytes, .. } = *call;
         let RequestTimings { begun, own_copy, answered } = call.timings;
         let (keyspace, key) = call.key.as_ref().map(|key| (key.keyspace(), key.key())).unwrap_or_default();
@@ -78,11 +78,11 @@ impl SlowRequest {
 impl SlowRequests {
     /// True if a request that took this long belongs among the slowest.
     #[inline]
-    pub(super) fn wants(&self, took: Duration) -> bool {
+    pub(in crate::clients) fn wants(&self, took: Duration) -> bool {
         self.floor < took
     }
 
-    pub(super) fn note(&mut self, request: SlowRequest) {
+    pub(in crate::clients) fn note(&mut self, request: SlowRequest) {
         let index = self.slowest.partition_point(|kept| request.took <= kept.took);
         if self.slowest.len() == SLOW_REQUESTS_KEPT {
             self.slowest.pop();

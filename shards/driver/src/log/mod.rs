@@ -6,6 +6,9 @@
 //! The writer makes no decisions. A batch that the disk refuses goes back to the shard, which retries it in a new
 //! segment until the disk accepts it. Until then the batch counts neither as durable nor as lost.
 
+pub(crate) mod tasks;
+pub(crate) mod write_throttle;
+
 use std::sync::Arc;
 
 use rondo_storage::{

@@ -21,7 +21,7 @@ use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, R
 
 use crate::clients::{LocalReads, OwnAnswer};
 use crate::shard::Shard;
-use crate::shortcuts::Shortcut;
+use crate::store::shortcuts::Shortcut;
 
 /// A prefetch batch: the tokens of up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
 #[derive(Debug)]

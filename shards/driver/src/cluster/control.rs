@@ -25,10 +25,10 @@ use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, RejectReason};
 use rondo_storage::DiskCondition;
 
+use crate::cluster::introduction::Introduction;
+use crate::cluster::readmission::Readmission;
 use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, HEARD_WITHIN, SWEEP_INTERVAL_FULL};
 use crate::output::{Output, Outputs};
-use crate::peers::Introduction;
-use crate::readmission::Readmission;
 use crate::shard::Shard;
 
 /// The shard that runs the control plane on every node.

@@ -10,7 +10,7 @@
 //! there is no space for the whole memtable, only the deletes are written ([`Shard::relieve_disk`]).
 //!
 //! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that,
-//! [`crate::write_throttle`] slows writers down while they outpace the checkpoint.
+//! [`crate::log::write_throttle`] slows writers down while they outpace the checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -27,6 +27,10 @@
 //! 6. The requests in flight are within their bound after each turn. An idle shard has no request left, and no record
 //!    that is not durable (checker `limits`).
 
+mod own_copies;
+mod peer_messages;
+mod reports;
+
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,29 +57,29 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{ClientRequest, Effect, Effects, Event, ShardCore};
 use rondo_storage::{DiskHealth, LogRecord, ReadResult, Recovered, Room, ShardStore, WoundCause};
 
-use crate::bulk::BulkRequests;
 use crate::calls::Calls;
-use crate::catalogue::CatalogueJobs;
-use crate::checkpoint::Checkpoint;
-use crate::cold_reads::ColdReads;
-use crate::control::{Control, Rate};
-use crate::cursors::CursorSaver;
-use crate::delete_flush::DeleteFlush;
-use crate::device_reads::DeviceReads;
-use crate::device_share::DeviceShare;
+use crate::cluster::control::{Control, Rate};
+use crate::cluster::introduction::{Introduction, LINK_LOOK_INTERVAL};
+use crate::cluster::link_delays::LinkDelays;
+use crate::cluster::quotas::QuotaExchange;
 use crate::disk::DiskLook;
+use crate::disk::device_reads::DeviceReads;
+use crate::disk::device_share::DeviceShare;
 use crate::jobs::{Jobs, losses_of, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
-use crate::link_delays::LinkDelays;
-use crate::log_tasks::LogState;
-use crate::maintenance::Maintenance;
+use crate::log::tasks::LogState;
+use crate::log::write_throttle::WriteThrottle;
 use crate::output::{Output, Outputs};
-use crate::overwrites::Floor;
-use crate::peers::{Introduction, LINK_LOOK_INTERVAL};
-use crate::quotas::QuotaExchange;
-use crate::shortcuts::Shortcut;
-use crate::sibling_keys::SiblingKeys;
-use crate::write_throttle::WriteThrottle;
+use crate::store::bulk::BulkRequests;
+use crate::store::catalogue::CatalogueJobs;
+use crate::store::checkpoint::Checkpoint;
+use crate::store::cold_reads::ColdReads;
+use crate::store::cursors::CursorSaver;
+use crate::store::delete_flush::DeleteFlush;
+use crate::store::maintenance::Maintenance;
+use crate::store::overwrites::Floor;
+use crate::store::shortcuts::Shortcut;
+use crate::store::sibling_keys::SiblingKeys;
 
 /// All state of one shard, the part of a node that runs on one CPU core. Sockets, threads and files are owned by the
 /// caller.

@@ -1,0 +1,4 @@
+//! The receive and send buffers of connections, for clients and peers alike.
+
+pub(crate) mod outgoing;
+pub(crate) mod receive_buffer;

@@ -1,0 +1,6 @@
+//! Statistics of the requests of a shard's clients.
+
+pub(super) mod activity;
+pub(super) mod answers;
+pub(super) mod slow;
+pub(super) mod usage;
