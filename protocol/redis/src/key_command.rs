@@ -323,10 +323,10 @@ impl SetCondition {
 impl ExpireCondition {
     /// Returns true if the condition allows the new expiry time to replace the current one. Having no expiry counts as
     /// later than any time.
-    fn holds(self, present: Option<u64>, new: Option<u64>) -> bool {
-        let (before, after) = (present.unwrap_or(u64::MAX), new.unwrap_or(u64::MAX));
-        (!self.is_absent || present.is_none())
-            && (!self.is_present || present.is_some())
+    fn holds(self, current: Option<u64>, new: Option<u64>) -> bool {
+        let (before, after) = (current.unwrap_or(u64::MAX), new.unwrap_or(u64::MAX));
+        (!self.is_absent || current.is_none())
+            && (!self.is_present || current.is_some())
             && (!self.is_later || before < after)
             && (!self.is_earlier || after < before)
     }

@@ -134,8 +134,7 @@ pub(super) fn select(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(ConnectionCommand::Select(text(&arguments[1])))
 }
 
-/// Parses the commands that take no arguments.
-pub(super) fn simple(arguments: &Arguments, _: &Moment) -> Parsed {
+pub(super) fn no_arguments(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(match &arguments[0].to_ascii_uppercase()[..] {
         b"QUIT" => ConnectionCommand::Quit,
         b"RESET" => ConnectionCommand::Reset,

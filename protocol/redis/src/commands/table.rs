@@ -87,7 +87,7 @@ macro_rules! commands {
 /// All commands, sorted by name.
 pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "append" 3 Write ONE_KEY, keys::append, "Appends to a string, or creates it.";
-    "asking" 1 Connection NO_KEYS, connection::simple, "Does nothing: each node takes any key.";
+    "asking" 1 Connection NO_KEYS, connection::no_arguments, "Does nothing: each node takes any key.";
     "auth" -2 Connection NO_KEYS, connection::auth, "Logs in.";
     "client" -2 Connection NO_KEYS, connection::client, "Names this connection, and lists those of the node.";
     "cluster" -2 Connection NO_KEYS, connection::cluster, "Tells which node has which hash slots.";
@@ -99,13 +99,13 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "del" -2 Write ALL_KEYS, keys::delete, "Deletes keys.";
     "delex" -2 Write ONE_KEY, keys::delete_if, "Deletes a key if its value equals or differs from another.";
     "delifeq" 3 Write ONE_KEY, keys::delete_if_equal, "Deletes a key if it has this value.";
-    "discard" 1 Connection NO_KEYS, connection::simple, "Forgets the commands since MULTI.";
+    "discard" 1 Connection NO_KEYS, connection::no_arguments, "Forgets the commands since MULTI.";
     "echo" 2 Connection NO_KEYS, connection::echo, "Returns its argument.";
     "eval" -3 Connection NO_KEYS, scripts::eval, "Runs a script on one key.";
     "eval_ro" -3 Connection NO_KEYS, scripts::eval, "Runs a script that only reads.";
     "evalsha" -3 Connection NO_KEYS, scripts::eval, "Runs a script that the node keeps.";
     "evalsha_ro" -3 Connection NO_KEYS, scripts::eval, "Runs a script that the node keeps and that only reads.";
-    "exec" 1 Connection NO_KEYS, connection::simple, "Carries out the commands since MULTI.";
+    "exec" 1 Connection NO_KEYS, connection::no_arguments, "Carries out the commands since MULTI.";
     "exists" -2 Read ALL_KEYS, keys::exists, "Counts the keys that exist.";
     "expire" -3 Write ONE_KEY, keys::expire, "Gives a key a time to live in seconds.";
     "expireat" -3 Write ONE_KEY, keys::expire, "Has a key expire at a time in seconds.";
@@ -143,7 +143,7 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "memory" -2 Read (2, 2, 1), keys::memory, "How many bytes a value takes.";
     "mget" -2 Read ALL_KEYS, keys::mget, "Returns several strings.";
     "mset" -3 Write (1, -1, 2), keys::mset, "Sets several strings, one after the other.";
-    "multi" 1 Connection NO_KEYS, connection::simple, "Begins a transaction.";
+    "multi" 1 Connection NO_KEYS, connection::no_arguments, "Begins a transaction.";
     "persist" 2 Write ONE_KEY, keys::persist, "Keeps a key for ever.";
     "pexpire" -3 Write ONE_KEY, keys::expire, "Gives a key a time to live in milliseconds.";
     "pexpireat" -3 Write ONE_KEY, keys::expire, "Has a key expire at a time in milliseconds.";
@@ -153,12 +153,12 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "psubscribe" -2 Connection NO_KEYS, connection::subscribe, "Waits for events of a Sentinel; there are none.";
     "pttl" 2 Read ONE_KEY, keys::expiry, "How long a key lives yet, in milliseconds.";
     "punsubscribe" -1 Connection NO_KEYS, connection::subscribe, "Ends PSUBSCRIBE.";
-    "quit" -1 Connection NO_KEYS, connection::simple, "Closes the connection.";
+    "quit" -1 Connection NO_KEYS, connection::no_arguments, "Closes the connection.";
     "randomkey" 1 Read NO_KEYS, lists::random, "Returns any key.";
-    "readonly" 1 Connection NO_KEYS, connection::simple, "Has one copy answer reads where the last write wins.";
-    "readwrite" 1 Connection NO_KEYS, connection::simple, "Has reads answered as the keyspace says.";
-    "reset" 1 Connection NO_KEYS, connection::simple, "Makes the connection as new.";
-    "role" 1 Connection NO_KEYS, connection::simple, "Says that this node takes writes.";
+    "readonly" 1 Connection NO_KEYS, connection::no_arguments, "Has one copy answer reads where the last write wins.";
+    "readwrite" 1 Connection NO_KEYS, connection::no_arguments, "Has reads answered as the keyspace says.";
+    "reset" 1 Connection NO_KEYS, connection::no_arguments, "Makes the connection as new.";
+    "role" 1 Connection NO_KEYS, connection::no_arguments, "Says that this node takes writes.";
     "scan" -2 Read NO_KEYS, lists::scan, "Returns a page of keys.";
     "script" -2 Connection NO_KEYS, scripts::script, "Keeps scripts, and forgets them.";
     "select" 2 Connection NO_KEYS, connection::select, "Chooses a database.";
@@ -171,13 +171,13 @@ pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "strlen" 2 Read ONE_KEY, keys::length, "The length of a string.";
     "subscribe" -2 Connection NO_KEYS, connection::subscribe, "Waits for events of a Sentinel; there are none.";
     "substr" 4 Read ONE_KEY, keys::get_range, "Returns a part of a string.";
-    "time" 1 Connection NO_KEYS, connection::simple, "The time of the node.";
+    "time" 1 Connection NO_KEYS, connection::no_arguments, "The time of the node.";
     "touch" -2 Read ALL_KEYS, keys::exists, "Counts the keys that exist.";
     "ttl" 2 Read ONE_KEY, keys::expiry, "How long a key lives yet, in seconds.";
     "type" 2 Read ONE_KEY, keys::type_of, "The type of a value.";
     "unlink" -2 Write ALL_KEYS, keys::delete, "Deletes keys.";
     "unsubscribe" -1 Connection NO_KEYS, connection::subscribe, "Ends SUBSCRIBE.";
-    "unwatch" 1 Connection NO_KEYS, connection::simple, "Forgets the watched keys.";
+    "unwatch" 1 Connection NO_KEYS, connection::no_arguments, "Forgets the watched keys.";
     "wait" 3 Connection NO_KEYS, connection::wait, "How many other replicas have the last write.";
     "watch" -2 Connection ALL_KEYS, connection::watch, "Has EXEC do nothing if a key has changed.";
 };
