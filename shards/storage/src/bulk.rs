@@ -7,11 +7,10 @@
 //! ```
 //! The records pass through the executors without being decoded.
 
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::Accept;
-use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
+use crate::sorted_store::{Accept, FlushTask, SortedStore, SortedStoreError};
 use bytes::Bytes;
 use core::fmt;
 use std::sync::Arc;

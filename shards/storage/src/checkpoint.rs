@@ -13,7 +13,7 @@
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::manifest::Manifest;
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::{SortedStore, SortedStoreError};
 use crate::wal::WalHousekeeper;

@@ -28,6 +28,7 @@ mod disk_health;
 mod error;
 mod filter;
 mod job_progress;
+mod keys;
 mod label;
 pub mod limits;
 mod manifest;
@@ -35,6 +36,7 @@ mod memory;
 mod mirrored_file;
 pub mod node_dir;
 mod open_shard;
+mod panics;
 pub mod planted;
 mod purge;
 mod reads;
@@ -61,7 +63,8 @@ pub use filter::KeyFilter;
 pub use job_progress::JobProgress;
 pub use limits::{DictionaryLimits, RunLimits, StoreLimits, WalLimits};
 pub use manifest::Manifest;
-pub use memory::memtable::FrozenMemtable;
+pub use memory::checksums::CachedChecksums;
+pub use memory::frozen::FrozenMemtable;
 pub use node_dir::relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
 pub use node_dir::sizes::{ShardSizes, disk_bytes};
 pub use node_dir::{
@@ -69,24 +72,24 @@ pub use node_dir::{
     node_key, read_commands, read_topology, unencrypted_bytes, write_commands, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
-pub use reads::cold_get::{ColdGet, ColdStep, PageRead};
+pub use reads::cold_get::{ColdFound, ColdGet, ColdRead, ColdStep, PageRead};
 pub use reads::scan::{Scan, Scanned};
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use runs::{
-    Accept, Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
+    Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
     DeviceWork, RunDisk, RunStore, SharedDevice, token_span,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
-pub use shard_store::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
+pub use shard_store::{FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 pub use sorted_store::{
-    Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
+    Accept, Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
     open_store,
 };
 pub use stats::StoreStats;
 pub use store_thread::StoreThread;
 pub use store_thread::job::StoreJob;
-pub use store_thread::worker::{ColdFound, ColdRead, StoreAnswer, StoreRequest, StoreWorker};
+pub use store_thread::worker::{StoreAnswer, StoreRequest, StoreWorker};
 #[cfg(any(test, feature = "testing"))]
 pub use testing::MemorySortedStore;
 pub use wal::{Batch, SegmentId, WalHousekeeper, WalWriter, WriteFailure};

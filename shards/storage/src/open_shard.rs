@@ -15,7 +15,7 @@ use crate::disk::{StdDisk, run_ready};
 use crate::error::StorageError;
 use crate::limits::{CatalogueLimits, RunLimits};
 use crate::manifest::Manifest;
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::recovery::{RecoverOptions, Recovered, recover};
 use crate::runs::RunStore;
 use crate::sorted_store::{STORE_DIR, SortedStore, StoreConfig, open_store};

@@ -23,7 +23,9 @@ use crate::limits::{
     BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
 };
 use crate::memory::cache::ObjectCache;
-use crate::memory::memtable::{FrozenMemtable, HashedKey, Memtable};
+use crate::memory::frozen::FrozenMemtable;
+use crate::memory::hashed_key::HashedKey;
+use crate::memory::memtable::Memtable;
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
 use crate::wal::{Batch, PendingRecord};
@@ -32,7 +34,7 @@ use ahash::RandomState;
 use bytes::Bytes;
 use checkpoint::Frozen;
 pub use prefetch::{FETCHED_TOGETHER_MAX, Purpose};
-pub use reads::{CachedChecksums, MemoryHit, ReadResult};
+pub use reads::{MemoryHit, ReadResult};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

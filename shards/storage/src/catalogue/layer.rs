@@ -3,11 +3,11 @@
 use super::CataloguedStore;
 use super::ranges::{WHOLE_RING, ranges_of};
 use crate::filter::KeyFilter;
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
-use crate::runs::{Accept, CompressedBytes, CompressionSettings, token_span};
-use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
+use crate::runs::{CompressedBytes, CompressionSettings, token_span};
+use crate::sorted_store::{Accept, FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
 use crate::wounds::Wound;
 use bytes::Bytes;
 use std::collections::BTreeMap;

@@ -37,6 +37,7 @@ mod codec;
 mod documents;
 mod engine;
 mod layer;
+mod listed;
 mod names;
 mod ranges;
 mod recent;
@@ -55,21 +56,19 @@ pub use documents::NamedValues;
 #[cfg(any(test, feature = "testing"))]
 pub use engine::MemoryHome;
 pub use engine::{CATALOGUE_DIR, CatalogueEngine, CatalogueHome, DirectoryHome, EnginePairs};
-pub(crate) use names::keyspace_of;
 pub use recent::RecentKeys;
 pub use report::{CatalogueReport, KeyspaceCount};
 
 use crate::cluster_keys::Keyring;
 use crate::limits::CatalogueLimits;
+use crate::panics::lock;
 use crate::sorted_store::{PageLimits, ScanPage, SortedStore, SortedStoreError};
 use bytes::Bytes;
 use codec::Codec;
 use engine::guarded;
-use names::NameTable;
-use ranges::TokenRanges;
+use listed::Listed;
 pub(crate) use ranges::WHOLE_RING;
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use writer::CatalogueWriter;
 
 /// A sorted store together with its catalogue. Its methods block, and are called on the store thread.
@@ -85,19 +84,6 @@ struct Catalogue {
     /// A snapshot of the catalogue, used to list keys. It has its own lock, so that listing need not wait while a
     /// checkpoint inserts its keys. Meanwhile, listings find those keys in the frozen memtable.
     listed: Mutex<Option<Arc<Listed>>>,
-}
-
-/// A snapshot of the catalogue, used to serve requests that list keys.
-struct Listed {
-    table: NameTable,
-    stale: TokenRanges,
-    /// The keyspaces for which the catalogue keeps only a sample of the key names. For any other keyspace, the
-    /// catalogue has all key names, or the keyspace is empty.
-    sampled: BTreeSet<Vec<u8>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl CataloguedStore {

@@ -3,6 +3,7 @@
 
 use super::codec::Codec;
 use super::engine::{CatalogueEngine, damaged};
+use crate::keys::keyspace_of;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry};
 use bytes::Bytes;
@@ -18,14 +19,6 @@ const KEY_BYTES: usize = 22;
 /// The length, in bytes, of the prefix by which the embedded database orders key names. The prefix consists of the tag
 /// byte [`NAME`], a hash of the keyspace, and the first 16 bits of the token.
 const BUCKET_BYTES: usize = 7;
-
-/// Extracts the keyspace name from a routed key, which begins with the name's length as a `u16`, followed by the name.
-/// Returns `None` if the bytes are not a routed key.
-#[inline]
-pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = routed.split_first_chunk()?;
-    rest.get(..usize::from(u16::from_le_bytes(*length)))
-}
 
 /// One entry of the catalogue: a key, plus the object metadata needed to list and count keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

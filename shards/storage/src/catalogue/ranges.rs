@@ -1,7 +1,7 @@
 //! Sets of token ranges. Both bounds of a range are inclusive.
 
 use crate::limits::{CATALOGUE_CHANGE_RANGES_MAX, CATALOGUE_STALE_RANGES_MAX};
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 

@@ -3,11 +3,12 @@
 //! The executor collects the sample a few thousand entries at a time, and the store thread compares it with the
 //! catalogue. This adds no cost to puts.
 
-use super::names::{KeyName, NameTable, keyspace_of};
+use super::names::{KeyName, NameTable};
 use super::refresh::bytes_of;
 use super::sampling::{KeyspaceSample, LEVEL_MAX, Samples, rank_of};
 use super::sizes::{BYTE_LEVEL_MAX, Levels, byte_level_for};
 use super::tally::Tally;
+use crate::keys::keyspace_of;
 use crate::limits::{RECENT_KEYS_MAX, RECENT_KEYS_STEP, RECENT_KEYSPACE_KEYS_MAX};
 use crate::memory::memtable::{Entry, Memtable};
 use crate::purge::purge_at;

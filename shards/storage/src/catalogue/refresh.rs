@@ -2,12 +2,14 @@
 //! ranges in small steps.
 
 use super::documents::{CatalogueHeader, VERSION};
-use super::names::{KeyName, NameTable, keyspace_of};
+use super::names::{KeyName, NameTable};
 use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
 use super::sampling::{ComingKeys, KeyspaceSample, Samples};
 use super::sizes::BYTE_LEVEL_MAX;
+use crate::keys::keyspace_of;
 use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
-use crate::memory::memtable::{Entry, FrozenMemtable};
+use crate::memory::frozen::FrozenMemtable;
+use crate::memory::memtable::Entry;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
 use std::collections::BTreeMap;

@@ -1,15 +1,16 @@
 use super::*;
-use crate::memory::memtable::FrozenMemtable;
+use crate::keys::keyspace_of;
+use crate::memory::frozen::FrozenMemtable;
 use crate::record::Lsn;
 use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
-use crate::testing::purged_at;
-use crate::testing::table_of;
+use crate::testing::{purged_at, table_of};
 use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
 use core::ops::Range;
 use core::sync::atomic::{AtomicUsize, Ordering};
 use proptest::prelude::*;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::MutexGuard;
 use xxhash_rust::xxh3::xxh3_128;
 
 const LIMITS: CatalogueLimits =

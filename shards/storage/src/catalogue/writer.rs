@@ -1,10 +1,10 @@
 //! The lifecycle of a catalogue's engine: opening it, sealing it (marking it as up to date), and replacing it after a
 //! failure. The key names themselves are updated by [`super::refresh`].
 
-use super::Listed;
 use super::codec::Codec;
 use super::documents::NamedValues;
 use super::engine::{CatalogueHome, damaged, guarded};
+use super::listed::Listed;
 use super::names::NameTable;
 use super::ranges::{TokenRanges, WHOLE_RING};
 use super::recent::{RecentChanges, RecentKeys};
@@ -14,7 +14,7 @@ use crate::limits::{
     CATALOGUE_REST_STEPS_MAX, CATALOGUE_UNSEALED_STEPS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX,
     CatalogueLimits,
 };
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::SortedStore;
 use bytes::Bytes;

@@ -15,9 +15,8 @@ mod block;
 mod run_filter;
 
 use crate::planted::{StorageBug, is_planted};
-use crate::reads::cold_get::RunFile;
 use crate::record::Lsn;
-use crate::runs::{Fences, Layout, RunName, Share};
+use crate::runs::{Fences, Layout, RunHandle, RunName, Share};
 use block::Hash;
 use core::fmt;
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +33,7 @@ pub(crate) struct RunView {
     pub(crate) upto: Lsn,
     /// The sparse index and the file handle, with which the shard's own thread reads this sorted file. `None` if only
     /// the background store thread can read it.
-    pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
+    pub(crate) records: Option<(Fences, Arc<dyn RunHandle>)>,
     /// The virtual nodes of this sorted file that belong to this shard; keys in other virtual nodes are ignored. `None`
     /// means that the whole file belongs to this shard.
     pub(crate) share: Option<Share>,

@@ -7,7 +7,7 @@
 //! blocks the executor for long.
 
 use crate::limits::{CACHE_SEGMENT_BYTES, CACHE_SEGMENTS_MAX, CACHE_TRIM_BYTES, TABLE_BYTES_EACH};
-use crate::memory::memtable::HashedKey;
+use crate::memory::hashed_key::HashedKey;
 use ahash::RandomState;
 use bytes::Bytes;
 use core::hash::{Hash, Hasher};
@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     fn key(token: &u128) -> HashedKey<'static> {
-        HashedKey { hash: crate::memory::memtable::TokenHash(*token as u32), token: *token, routed: b"k" }
+        HashedKey { hash: crate::memory::hashed_key::TokenHash(*token as u32), token: *token, routed: b"k" }
     }
 
     fn insert(cache: &mut ObjectCache, token: u128, bytes: usize) {

@@ -7,18 +7,17 @@
 //! compare a virtual node with its replicas, the shard follows only the lists of that node's stripes. It thus visits a
 //! few dozen entries instead of all.
 
-use crate::catalogue::keyspace_of;
+use super::checksums::CachedChecksums;
+use super::hashed_key::{HashedKey, TokenHash};
+use crate::keys::keyspace_of;
 use crate::limits::TOMBSTONE_BYTES_MAX;
 use crate::planted::{StorageBug, is_planted};
 use crate::purge::{Purgeable, purge_at};
 use crate::record::Lsn;
-use crate::shard_store::CachedChecksums;
-use crate::sorted_store::SortedEntry;
-use ahash::RandomState;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use hashbrown::HashTable;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The memory overhead of one memtable entry, in bytes. It covers the entry's hash index slot, two allocation headers,
@@ -39,44 +38,6 @@ fn stripe_of(token: u128) -> usize {
 /// Hashes a keyspace name to a 64-bit mask with exactly one bit set.
 fn keyspace_bit(keyspace: &[u8]) -> u64 {
     1 << (xxh3_64(keyspace) % 64)
-}
-
-/// The hash of a token, used to index a memtable. 32 bits suffice for the number of keys in a memtable, and keep its
-/// entries small.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct TokenHash(pub(crate) u32);
-
-impl TokenHash {
-    /// Hashes a token for the memtable index. The seeds are random and never stored, because clients can choose tokens
-    /// through their keys and could otherwise force collisions.
-    #[inline]
-    pub(crate) fn of(seeds: &RandomState, token: u128) -> TokenHash {
-        TokenHash((seeds.hash_one(token) >> 32) as u32)
-    }
-
-    /// Widens the 32-bit hash to 64 bits by repeating it in both halves. The memtable's hash index needs this, because
-    /// it uses both the highest and the lowest bits.
-    fn for_index(self) -> u64 {
-        u64::from(self.0) << 32 | u64::from(self.0)
-    }
-}
-
-/// A key with its hash, which is computed once and reused for the lookups in all in-memory tables.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct HashedKey<'a> {
-    pub(crate) hash: TokenHash,
-    pub(crate) token: u128,
-    pub(crate) routed: &'a [u8],
-}
-
-impl<'a> HashedKey<'a> {
-    pub(crate) fn new(seeds: &RandomState, token: u128, routed: &'a [u8]) -> HashedKey<'a> {
-        HashedKey { hash: TokenHash::of(seeds, token), token, routed }
-    }
-
-    pub(crate) fn is(&self, token: u128, routed: &[u8]) -> bool {
-        self.token == token && self.routed == routed
-    }
 }
 
 /// The newest object or removal of one key.
@@ -338,88 +299,6 @@ impl Memtable {
     /// The memory used by the table's keys, objects and overhead, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
-    }
-}
-
-/// An immutable memtable, to be written by a checkpoint. Shared with the store thread, which sorts it.
-#[derive(Debug)]
-pub struct FrozenMemtable {
-    pub(crate) table: Memtable,
-    pub(crate) last_lsn: Lsn,
-    pub(crate) hlc_bound: u64,
-    /// The previous frozen memtable, if it still has entries that were never moved into the object cache. It is
-    /// attached here so that the thread writing this checkpoint frees it. Freeing tens of thousands of objects would
-    /// stall the shard's own thread.
-    leftover: Mutex<Option<Arc<FrozenMemtable>>>,
-    /// True once something waits for the checkpoint of this memtable, which then has no rate limit.
-    is_awaited: AtomicBool,
-}
-
-impl FrozenMemtable {
-    pub(crate) fn new(
-        table: Memtable,
-        last_lsn: Lsn,
-        hlc_bound: u64,
-        leftover: Option<Arc<FrozenMemtable>>,
-    ) -> FrozenMemtable {
-        FrozenMemtable {
-            table,
-            last_lsn,
-            hlc_bound,
-            leftover: Mutex::new(leftover),
-            is_awaited: AtomicBool::new(false),
-        }
-    }
-
-    pub(crate) fn set_awaited(&self) {
-        self.is_awaited.store(true, Ordering::Relaxed);
-    }
-
-    /// True if the checkpoint of this memtable has no rate limit; see [`crate::ShardStore::hurry_checkpoint`].
-    pub fn is_awaited(&self) -> bool {
-        self.is_awaited.load(Ordering::Relaxed)
-    }
-
-    /// Creates an empty frozen memtable. Checkpointing it writes no keys, but advances the sorted store's durable LSN
-    /// to `upto`.
-    pub(crate) fn of_nothing(upto: Lsn) -> Arc<FrozenMemtable> {
-        Arc::new(FrozenMemtable::new(Memtable::default(), upto, 0, None))
-    }
-
-    /// Returns the entries in token order, for writing to the sorted store. As a side effect, frees any remains of the
-    /// previous frozen memtable, to keep that work off the shard's thread.
-    pub(crate) fn in_ring_order(&self) -> impl Iterator<Item = SortedEntry<'_>> {
-        drop(self.leftover.lock().unwrap_or_else(PoisonError::into_inner).take());
-        self.table.sorted().into_iter().map(|place| {
-            let Entry { token, routed, object, lsn, .. } = self.table.entry(place);
-            SortedEntry { token: *token, routed, object: object.as_ref(), lsn: *lsn }
-        })
-    }
-
-    /// The last LSN that the checkpoint covers. All records up to it are durable in the log.
-    pub fn last_lsn(&self) -> Lsn {
-        self.last_lsn
-    }
-
-    /// Returns an upper bound on the timestamps that the hybrid logical clock has issued, as of `last_lsn`. It is the
-    /// largest such bound written to the log up to that point.
-    pub fn hlc_bound(&self) -> u64 {
-        self.hlc_bound
-    }
-
-    /// The memory used by the table's keys, objects and overhead, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.table.bytes() as u64
-    }
-
-    pub fn len(&self) -> usize {
-        self.table.len()
-    }
-
-    /// True if the memtable has no keys. Even then, its `hlc_bound` (a bound on issued timestamps) may have to be
-    /// saved.
-    pub fn is_empty(&self) -> bool {
-        self.table.len() == 0
     }
 }
 

@@ -1,8 +1,7 @@
 //! Checks that a path is suitable as a data directory, before anything is written.
 
-use super::identity;
-use super::node_key;
 use super::topology::DISK;
+use super::{identity, node_key};
 use crate::error::{DirectoryError, sync_directory};
 use std::fs::{self, DirBuilder};
 use std::io;

@@ -17,11 +17,11 @@
 //!    memtable in the meantime, so that get starts again on the new runs ([`crate::ShardStore::continue_get`]).
 
 use crate::filter::KeyFilter;
+use crate::keys::split_stored_key;
 use crate::limits::{COLD_RESTARTS_MAX, COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
 use crate::planted::{StorageBug, is_planted};
-use crate::runs::{DictionaryTable, Kind, codec_of, key_of, length_of, parse_record};
-use crate::sorted_store::{Stored, split_stored_key};
-use crate::store_thread::worker::ColdRead;
+use crate::runs::{Kind, RunHandle, codec_of, key_of, length_of, parse_record};
+use crate::sorted_store::{SortedStoreError, Stored};
 use bytes::Bytes;
 use core::fmt;
 use core::ops::Range;
@@ -31,19 +31,22 @@ use std::sync::Arc;
 
 const PAGE: u64 = PAGE_BYTES as u64;
 
-/// A type-erased handle on a run file, for any kind of disk. Its methods mirror those of [`crate::DiskFile`].
-pub(crate) trait RunFile: Send + Sync {
-    fn descriptor(&self) -> Option<BorrowedFd<'_>>;
-    fn head_bytes(&self) -> u64;
-    fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
-    fn decrypt(&self, offset: u64, pages: &mut [u8]);
-    fn dictionaries(&self) -> &DictionaryTable;
+#[derive(Clone, Debug)]
+pub struct ColdRead {
+    /// Identifies the request for the caller; returned unchanged.
+    pub tag: u64,
+    /// The key's position on the ring.
+    pub token: u128,
+    pub routed: Bytes,
 }
+
+/// The result of reading one key from the sorted store.
+pub type ColdFound = Result<Option<Stored>, SortedStoreError>;
 
 /// A request to read whole pages from a file. It keeps the file open.
 #[derive(Clone)]
 pub struct PageRead {
-    file: Arc<dyn RunFile>,
+    file: Arc<dyn RunHandle>,
     /// The physical offset in the file, including any encryption header.
     pub offset: u64,
     pub bytes: usize,

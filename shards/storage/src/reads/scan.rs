@@ -6,12 +6,12 @@
 //! ```
 //! A scan only reports the entries and the wounds that it finds. The caller decides how to act on them.
 
-use crate::catalogue::keyspace_of;
+use crate::keys::{keyspace_of, split_stored_key};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
 use crate::memory::memtable::Entry;
 use crate::purge::purge_at;
 use crate::record::Lsn;
-use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError, split_stored_key};
+use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError};
 use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;

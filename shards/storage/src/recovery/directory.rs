@@ -6,7 +6,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::label;
 use crate::manifest::Manifest;
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::record::Lsn;
 use crate::sorted_store::SortedStore;
 use crate::wal::{SegmentId, WAL_DIR};

@@ -10,7 +10,7 @@ use crate::checkpoint::write_checkpoint;
 use crate::error::StorageError;
 use crate::limits::{LSN_GAP, PAGE_BYTES};
 use crate::manifest::Manifest;
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
 use crate::record::{LogRecord, Lsn};
 use crate::shard_store::ShardStore;
 use crate::sorted_store::SortedStore;

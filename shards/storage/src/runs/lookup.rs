@@ -8,8 +8,8 @@ use super::file::record::Entry;
 use super::file::run::Run;
 use super::name::Area;
 use super::run_set::RunSet;
+use crate::keys::token_at;
 use crate::limits::SCAN_AHEAD_BYTES;
-use crate::sorted_store::token_at;
 use bytes::Bytes;
 use std::io;
 

@@ -6,7 +6,7 @@ use super::file::read_ahead::ReadAhead;
 use super::file::record::{Entry, Record};
 use super::file::run::Run;
 use super::name::Tokens;
-use crate::sorted_store::token_at;
+use crate::keys::token_at;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::cmp::Reverse;

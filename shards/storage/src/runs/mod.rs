@@ -17,7 +17,7 @@
 //! | compaction | [`compaction`] |
 //! | rate limits | [`rate_limit`] |
 //! | indexes in memory | [`indexes`], [`side_file`] |
-//! | one run | [`mod@file`] |
+//! | one run | [`mod@file`], [`run_disk`] |
 //! | compression | [`compression`] |
 //! | several runs | [`merged`], [`lookup`] |
 
@@ -33,6 +33,7 @@ mod merged;
 mod name;
 mod pages;
 mod rate_limit;
+mod run_disk;
 mod run_set;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod samples;
@@ -42,12 +43,12 @@ mod state;
 mod store;
 mod transfer;
 
-use crate::disk::Disk;
 pub use compaction::Compacted;
 pub(crate) use compression::DictionaryTable;
 pub use compression::{CompressedBytes, CompressionSettings};
 pub(crate) use directory::{live_runs, look};
 pub(crate) use file::format::entries;
+pub(crate) use file::handle::RunHandle;
 pub(crate) use file::read_ahead::ReadAhead;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use file::record::write_record;
@@ -64,13 +65,10 @@ pub use rate_limit::device::SharedDevice;
 pub(crate) use rate_limit::device::SpareThrottle;
 pub use rate_limit::device_load::{DeviceLoad, DeviceMeter, DeviceOperation};
 pub use rate_limit::pace::{DeviceLimiter, DeviceWork};
+pub use run_disk::RunDisk;
 pub(crate) use share::{Share, shard_of};
 pub(crate) use side_file::{awaits_encryption, read_side_file, write_side_file};
 pub use store::RunStore;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use transfer::imported_records;
-pub use transfer::{Accept, token_span};
-
-/// A `Disk` that can be shared between threads, along with its files.
-pub trait RunDisk: Disk<File: Send + Sync> + Send + Sync {}
-impl<D: Disk<File: Send + Sync> + Send + Sync> RunDisk for D {}
+pub use transfer::token_span;

@@ -3,10 +3,11 @@
 use super::RunDisk;
 use super::merged::{Ahead, Buffers, Merged, Source};
 use super::name::Tokens;
-use super::state::{StoreState, lock};
+use super::state::StoreState;
 use crate::limits::{
     SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_RECORD_BYTES, SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED,
 };
+use crate::panics::lock;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
 use bytes::Bytes;

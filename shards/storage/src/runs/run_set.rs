@@ -10,8 +10,8 @@ use super::merged::Source;
 use super::name::{Area, RunName, Tokens};
 use crate::filter::{KeyFilter, RunFilter, RunView};
 use crate::planted::{StorageBug, is_planted};
-use crate::reads::cold_get::RunFile;
 use crate::record::Lsn;
+use crate::runs::RunHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -106,7 +106,7 @@ impl<D: RunDisk> RunSet<D> {
         let view_of = |Part { run, index, .. }: &Part<D>| RunView {
             upto: upto_for_cursors(run),
             filter: index.filter.clone(),
-            records: index.fences.clone().map(|fences| (fences, run.clone() as Arc<dyn RunFile>)),
+            records: index.fences.clone().map(|fences| (fences, run.clone() as Arc<dyn RunHandle>)),
             share: run.name.shared.map(|shared| shared.share),
             directory_bytes: size_of_val(run.stretches()),
         };

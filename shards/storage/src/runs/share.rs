@@ -5,8 +5,8 @@
 //! shard, and it ignores the keys of all other virtual nodes.
 
 use super::file::format::{entries, write_entry};
+use crate::keys::token_at;
 use crate::planted::{StorageBug, is_planted};
-use crate::sorted_store::token_at;
 
 /// The shard that stores a token.
 pub(crate) fn shard_of(token: u128, vnode_bits: u8, shards: u16) -> u16 {

@@ -27,14 +27,15 @@ use super::rate_limit::device::SharedDevice;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
 use crate::disk::run_ready;
+use crate::keys::token_at;
 use crate::limits::{AMPLE_FREE_BYTES, FREE_STEP_BYTES, RunLimits, WOUNDS_MAX};
+use crate::panics::lock;
 use crate::record::Lsn;
-use crate::sorted_store::token_at;
 use crate::wounds::Wound;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The charge for freeing [`FREE_STEP_BYTES`], in bytes. A trim transfers no data, so it costs less than a write.
 const FREE_STEP_COST_BYTES: u64 = FREE_STEP_BYTES / 16;
@@ -86,10 +87,6 @@ pub(super) enum Placement {
     /// The new run replaces the runs in the given age and token range, and changes the store's content, as in an
     /// import.
     Rewritten(Area),
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<D: RunDisk> StoreState<D> {

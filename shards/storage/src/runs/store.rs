@@ -12,17 +12,19 @@ use super::pages::PageBuffers;
 use super::rate_limit::device::{SharedDevice, Unpaid};
 use super::rate_limit::pace::DeviceWork;
 use super::run_set::Part;
-use super::state::{StoreState, lock};
-use super::transfer::{Accept, imported_records};
+use super::state::StoreState;
+use super::transfer::imported_records;
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
+use crate::keys::stored_key;
 use crate::limits::{BACKGROUND_NICE, DEVICE_BURST, INDEX_ENTRY_BYTES, PIECE_BYTES_BEHIND, RunLimits};
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
+use crate::panics::{lock, panic_text};
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{
-    FlushTask, PageLimits, STORE_DIR, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreConfig, StoreSizes,
-    Stored, is_damage, panic_text, stored_key,
+    Accept, FlushTask, PageLimits, STORE_DIR, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreConfig,
+    StoreSizes, Stored, is_damage,
 };
 use crate::wounds::Wound;
 use bytes::Bytes;

@@ -12,9 +12,10 @@ use super::merged::Merged;
 use super::name::{Area, Tokens};
 use super::run_set::RunSet;
 use super::state::{Placement, StoreState};
+use crate::keys::token_at;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
-use crate::sorted_store::token_at;
+use crate::sorted_store::Accept;
 use bytes::Bytes;
 use std::io;
 
@@ -23,9 +24,6 @@ const NEW_RANGE: &str = "new-range";
 /// The maximum number of attempts to rewrite a token range. An attempt is repeated if compaction has replaced the
 /// range's runs in the meantime.
 const ATTEMPTS_MAX: usize = 16;
-
-/// Decides whether an imported object is accepted: see [`crate::SortedStore::import`].
-pub type Accept = Box<dyn FnMut(u128, &[u8], &Bytes) -> bool + Send>;
 
 /// Returns the lowest and the highest token in the output of [`crate::SortedStore::export`]. Validates only the record
 /// lengths.

@@ -4,13 +4,14 @@ use super::Scrubbed;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
+use crate::keys::{split_stored_key, token_at};
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
 use crate::runs::{
     Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, live_runs, look, missing_runs,
 };
 use crate::set_aside::unix_seconds;
-use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
+use crate::sorted_store::STORE_DIR;
 use crate::wounds::{Wound, Wounds};
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::io;

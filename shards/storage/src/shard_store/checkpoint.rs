@@ -3,7 +3,8 @@
 
 use super::ShardStore;
 use crate::limits::SETTLE_ENTRIES;
-use crate::memory::memtable::{FrozenMemtable, Memtable};
+use crate::memory::frozen::FrozenMemtable;
+use crate::memory::memtable::Memtable;
 use crate::record::Lsn;
 use std::sync::Arc;
 

@@ -6,7 +6,8 @@
 
 use super::ShardStore;
 use crate::limits::SEGMENT_BYTES;
-use crate::memory::memtable::{FrozenMemtable, Memtable};
+use crate::memory::frozen::FrozenMemtable;
+use crate::memory::memtable::Memtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use std::sync::Arc;

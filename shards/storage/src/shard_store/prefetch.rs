@@ -4,7 +4,7 @@
 //! so that their cache misses overlap. No result is kept: the actual lookups start from scratch.
 
 use super::ShardStore;
-use crate::memory::memtable::TokenHash;
+use crate::memory::hashed_key::TokenHash;
 
 /// The most keys per call of [`ShardStore::prefetch`]. The CPU can have about that many memory accesses in flight,
 /// and the objects fit into its cache.

@@ -4,16 +4,16 @@
 use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
 use crate::filter::KeyFilter;
-use crate::memory::memtable::{Entry, HashedKey, Memtable};
+use crate::memory::checksums::CachedChecksums;
+use crate::memory::hashed_key::HashedKey;
+use crate::memory::memtable::{Entry, Memtable};
 use crate::planted::{StorageBug, is_planted};
-use crate::reads::cold_get::{ColdGet, ColdStep};
+use crate::reads::cold_get::{ColdFound, ColdGet, ColdRead, ColdStep};
 use crate::reads::scan::{Scan, Scanned};
 use crate::record::Lsn;
 use crate::sorted_store::{SortedStoreError, Stored};
-use crate::store_thread::worker::{ColdFound, ColdRead};
 use crate::wounds::Wounds;
 use bytes::Bytes;
-use core::sync::atomic::{AtomicU32, AtomicU64};
 use std::io;
 use std::sync::Arc;
 
@@ -48,14 +48,6 @@ pub struct MemoryHit<'a> {
     /// The slots in which the object's checksum and digest are cached. `None` if the lookup was answered without a
     /// memtable or cache entry.
     pub kept: Option<CachedChecksums<'a>>,
-}
-
-/// A checksum and a digest that readers can cache alongside an object. Both start at 0, and are reset to 0 whenever the
-/// object changes.
-#[derive(Clone, Copy, Debug)]
-pub struct CachedChecksums<'a> {
-    pub sum: &'a AtomicU32,
-    pub digest: &'a AtomicU64,
 }
 
 impl ReadResult {

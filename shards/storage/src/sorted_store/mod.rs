@@ -2,137 +2,16 @@
 //!
 //! [`crate::RunStore`] implements the trait on disk; tests and the simulator also use a store in memory.
 
-use crate::catalogue::CataloguedStore;
-use crate::filter::KeyFilter;
-use crate::memory::memtable::FrozenMemtable;
-use crate::record::Lsn;
-use crate::runs::{Accept, CompressedBytes, CompressionSettings};
-use crate::wounds::Wound;
-use bytes::Bytes;
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
+mod config;
 mod error;
+mod interface;
 mod open;
 mod page;
+
+pub use crate::keys::{split_stored_key, stored_key};
+pub use config::{Engine, STORE_DIR, StoreConfig, UnknownEngine};
 pub use error::SortedStoreError;
 pub(crate) use error::is_damage;
-pub use open::{Engine, STORE_DIR, StoreConfig, UnknownEngine, open_store};
+pub use interface::{Accept, FlushTask, SortedStore};
+pub use open::open_store;
 pub use page::{PageLimits, ScanEntry, ScanPage, SortedEntry, StoreSizes, Stored};
-
-/// A closure that performs the slow part of a checkpoint or bulk change: the disk writes and syncs. May run on another
-/// thread.
-pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
-
-/// A sorted store. Its methods block, and one thread (the store thread) calls them.
-pub trait SortedStore: Send {
-    /// Reads the object of a key. Returns `None` if the key is absent or removed.
-    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
-    /// Returns one page of the entries with tokens in `first..=last`. Entries with the same token are never split
-    /// across pages. If `whole` is true, the entries include their objects. If it is false, damaged objects may go
-    /// unnoticed.
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
-    /// Like [`SortedStore::scan`], but returns only entries written after the LSN `since`. Skips the files that hold
-    /// only older entries.
-    fn scan_since(
-        &self,
-        first: u128,
-        last: u128,
-        limits: PageLimits,
-        whole: bool,
-        since: Lsn,
-    ) -> Result<ScanPage, SortedStoreError>;
-    /// Reads one page of a token range, of about `bytes_max` bytes, as records for [`SortedStore::import`]. Returns the
-    /// newest object of each key, and the token at which the next page begins. Omits damaged records, and those for
-    /// which `keep` returns false.
-    fn export(
-        &self,
-        first: u128,
-        last: u128,
-        bytes_max: usize,
-        keep: &dyn Fn(u128, &[u8]) -> bool,
-    ) -> Result<(Bytes, Option<u128>), SortedStoreError>;
-    /// Returns a task that imports the output of [`SortedStore::export`], by the same rules as [`SortedStore::ingest`].
-    /// The task verifies each record, and fails if one is damaged. It imports the records for which `accept` returns
-    /// true, given their token, routed key and object.
-    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
-    /// Returns a closure that removes all entries in these inclusive token ranges, without reading them. Run it in the
-    /// same way as the closure that `checkpoint` returns.
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
-    /// Starts writing a frozen memtable, whose entries replace older ones. A removal is kept as an entry without an
-    /// object.
-    ///
-    /// The returned task does the slow part. It may run on another thread while this store is read, but nothing else
-    /// may be written until it ends. When it succeeds, the entries are durable, and the store's durable LSN is that of
-    /// the memtable's last record. After an error the whole memtable must be written again.
-    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
-    /// Writes `table` like [`SortedStore::checkpoint`], but for objects that bypass the log. Never overwrites a stored
-    /// object, because it may be newer than the incoming one. Even a damaged stored object is kept, because the shard
-    /// may still have an intact copy in memory.
-    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
-    /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
-    /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
-    /// This call must not run concurrently with a flush.
-    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError>;
-    /// The current key filter, which tells which keys the store certainly lacks.
-    fn filter(&self) -> KeyFilter {
-        KeyFilter::unknown()
-    }
-    /// The last LSN of the last successful checkpoint; `Lsn(0)` if there was none.
-    fn durable_upto(&self) -> Result<Lsn, SortedStoreError>;
-    /// Allows the store to purge deleted and expired objects up to the given time. An object qualifies if its
-    /// [`ScanEntry::purge_at`] is at or before that time.
-    fn set_horizon(&mut self, _horizon: u64) {}
-    /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
-    /// within the little that is still free.
-    fn set_full(&mut self, _is_full: bool) {}
-    /// Sets the keyspaces whose objects are compressed. Existing objects follow in the background.
-    fn set_compression(&mut self, _settings: CompressionSettings) {}
-    /// The sizes of the objects of each keyspace that is compressed, or still has compressed objects.
-    fn compressed_bytes(&self) -> BTreeMap<Vec<u8>, CompressedBytes> {
-        BTreeMap::new()
-    }
-    /// Verifies the dictionaries in the store's files in the background, and rewrites the files with damaged ones.
-    fn check_dictionaries(&mut self) {}
-    /// The data losses that the store has detected and the shard has not recorded yet.
-    fn losses(&self) -> Vec<Wound> {
-        Vec::new()
-    }
-    /// Clears the known losses, after the caller has recorded them durably.
-    fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
-        Ok(())
-    }
-    fn sizes(&self) -> StoreSizes;
-    /// Gives access to the store's catalogue. Returns `None` if the store has none.
-    fn catalogue(&self) -> Option<&CataloguedStore> {
-        None
-    }
-}
-
-/// Builds the key under which an object is stored: the token (16 bytes, big-endian), then `routed`, the key with its
-/// keyspace prefix. Sorting the results bytewise gives token order.
-pub fn stored_key(token: u128, routed: &[u8]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(16 + routed.len());
-    key.extend_from_slice(&token.to_be_bytes());
-    key.extend_from_slice(routed);
-    key
-}
-
-/// Splits a [`stored_key`] into its token and its routed key. Returns `None` if `key` is too short.
-pub fn split_stored_key(key: &[u8]) -> Option<(u128, &[u8])> {
-    let (token, routed) = key.split_first_chunk::<16>()?;
-    Some((u128::from_be_bytes(*token), routed))
-}
-
-/// Returns the token in the first 16 bytes of an on-disk key. A shorter key is padded with zeros.
-pub(crate) fn token_at(key: &[u8]) -> u128 {
-    let mut token = [0; 16];
-    let bytes = key.len().min(16);
-    token[..bytes].copy_from_slice(&key[..bytes]);
-    u128::from_be_bytes(token)
-}
-
-pub(crate) fn panic_text(panic: &(dyn core::any::Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
-}

@@ -10,7 +10,8 @@ pub(crate) mod job;
 pub(crate) mod worker;
 
 use crate::limits::{BACKGROUND_NICE, STORE_QUEUE_MAX};
-use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, panic_text};
+use crate::panics::panic_text;
+use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use crate::store_thread::worker::{StoreAnswer, StoreRequest, StoreWorker};
 use core::time::Duration;
 use flume::{Receiver, Selector, Sender};

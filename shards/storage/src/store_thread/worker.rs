@@ -16,30 +16,19 @@
 use crate::bulk::{BulkChange, ExportedPage, RangeExport};
 use crate::filter::KeyFilter;
 use crate::limits::{CHECKPOINT_AGAIN_MAX, CHECKPOINT_AGAIN_MIN, COLD_BYTES_WANTED};
-use crate::memory::memtable::FrozenMemtable;
+use crate::memory::frozen::FrozenMemtable;
+use crate::panics::panic_text;
 use crate::planted::{StorageBug, is_planted};
+use crate::reads::cold_get::{ColdFound, ColdRead};
 use crate::reads::scan::{Scan, Scanned, read_page};
 use crate::record::Lsn;
-use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, Stored, panic_text};
+use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use crate::store_thread::job::StoreJob;
 use crate::wounds::Wound;
-use bytes::Bytes;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-
-#[derive(Clone, Debug)]
-pub struct ColdRead {
-    /// Identifies the request for the caller; returned unchanged.
-    pub tag: u64,
-    /// The key's position on the ring.
-    pub token: u128,
-    pub routed: Bytes,
-}
-
-/// The result of reading one key from the sorted store.
-pub type ColdFound = Result<Option<Stored>, SortedStoreError>;
 
 /// A request to the store worker.
 #[derive(Debug)]

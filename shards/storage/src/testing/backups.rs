@@ -1,9 +1,10 @@
 //! Backup chains for the simulator. They work on any `Disk` implementation, and write no manifests.
 
 use crate::backup::{CopyTarget, ShardPart, copy_records};
+use crate::keys::split_stored_key;
 use crate::record::Lsn;
 use crate::runs::{Merged, Run, RunDisk, RunName, RunStore, Source};
-use crate::sorted_store::{SortedStore, Stored, split_stored_key};
+use crate::sorted_store::{SortedStore, Stored};
 use crate::wounds::Wounds;
 use std::collections::BTreeMap;
 use std::io;

@@ -3,13 +3,13 @@
 //! It has two maps: the data that readers see, and the data that would survive a power cut.
 
 use crate::filter::KeyFilter;
-use crate::memory::memtable::FrozenMemtable;
+use crate::keys::{split_stored_key, stored_key, token_at};
+use crate::memory::frozen::FrozenMemtable;
 use crate::purge::purge_at;
 use crate::record::Lsn;
-use crate::runs::{Accept, Kind, imported_records, write_record};
+use crate::runs::{Kind, imported_records, write_record};
 use crate::sorted_store::{
-    FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
-    split_stored_key, stored_key, token_at,
+    Accept, FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
 };
 use bytes::Bytes;
 use std::collections::BTreeMap;

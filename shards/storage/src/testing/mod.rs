@@ -12,7 +12,9 @@ pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 
 pub use crate::disk::RawFile;
-use crate::memory::memtable::{FrozenMemtable, HashedKey, Memtable};
+use crate::memory::frozen::FrozenMemtable;
+use crate::memory::hashed_key::HashedKey;
+use crate::memory::memtable::Memtable;
 use crate::record::Lsn;
 use crate::sorted_store::SortedEntry;
 use std::sync::Arc;

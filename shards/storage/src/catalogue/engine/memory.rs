@@ -1,7 +1,7 @@
 //! An in-memory catalogue engine for tests and the simulator, which can simulate all failures of a real engine.
 
 use super::{CatalogueEngine, CatalogueHome, EnginePairs};
-use crate::catalogue::lock;
+use crate::panics::lock;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};

@@ -15,7 +15,7 @@ pub use directory::{CATALOGUE_DIR, DirectoryHome};
 #[cfg(any(test, feature = "testing"))]
 pub use memory::MemoryHome;
 
-use crate::sorted_store::panic_text;
+use crate::panics::panic_text;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

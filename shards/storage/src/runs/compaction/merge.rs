@@ -3,6 +3,7 @@
 
 use super::choice::{Merge, Reason};
 use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
+use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::RunDisk;
@@ -12,7 +13,7 @@ use crate::runs::lookup::Lookup;
 use crate::runs::merged::{Merged, Newest};
 use crate::runs::name::{Area, Tokens};
 use crate::runs::run_set::RunSet;
-use crate::runs::state::{Placement, StoreState, lock};
+use crate::runs::state::{Placement, StoreState};
 use rondo_protocol::probe::{self, Probe};
 use std::io;
 

@@ -6,13 +6,14 @@
 
 use crate::checked_json::CheckedJson;
 use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
+use crate::panics::lock;
 use crate::runs::RunDisk;
 use crate::runs::lookup::Lookup;
 use crate::runs::merged::Merged;
 use crate::runs::name::Tokens;
 use crate::runs::run_set::{Part, RunSet};
 use crate::runs::side_file::{read_side_file, write_side_file};
-use crate::runs::state::{StoreState, lock};
+use crate::runs::state::StoreState;
 use std::collections::BTreeMap;
 use std::io;
 

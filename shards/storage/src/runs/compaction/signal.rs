@@ -2,9 +2,9 @@
 //! decides on.
 
 use super::pressure::write_delay_per_mib;
+use crate::panics::lock;
 use crate::runs::rate_limit::device::{SharedDevice, Unpaid};
 use crate::runs::rate_limit::pace::DeviceWork;
-use crate::runs::state::lock;
 use core::time::Duration;
 use std::io;
 use std::sync::{Condvar, Mutex, PoisonError};

@@ -1,13 +1,13 @@
 //! Tracks how much of a run is live, and punches holes to free the rest.
 
 use crate::disk::{DiskFile, run_ready};
+use crate::keys::token_at;
 use crate::limits::{FREE_STEP_BYTES, PAGE_BYTES};
 use crate::runs::RunDisk;
 use crate::runs::file::format::entries;
 use crate::runs::file::read_ahead::ReadAhead;
 use crate::runs::file::run::Run;
 use crate::runs::name::Tokens;
-use crate::sorted_store::token_at;
 use core::ops::Range;
 use std::io;
 

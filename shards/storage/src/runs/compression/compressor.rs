@@ -7,7 +7,8 @@
 use super::dictionary::Dictionary;
 use super::library::{CurrentDictionary, Library};
 use super::table::{DictionaryTable, TableDictionary, TableKeyspace};
-use super::{CompressedBytes, CompressionSettings, keyspace_of};
+use super::{CompressedBytes, CompressionSettings};
+use crate::keys::keyspace_of_stored;
 use crate::limits::{
     COMPRESSED_OBJECT_BYTES_MIN, COMPRESSION_LEVEL, DictionaryLimits, RUN_DICTIONARIES_MAX, SAMPLE_BYTES_MAX,
     SAMPLED_KEYSPACES_MAX, STORE_DICTIONARIES_MAX,
@@ -101,7 +102,7 @@ impl Compressor {
 
     /// The index of the key's keyspace in the table. `None` if that keyspace is not compressed.
     fn keyspace(&mut self, key: &[u8]) -> Option<usize> {
-        let name = keyspace_of(key)?;
+        let name = keyspace_of_stored(key)?;
         if let Some(index) = self.indexes.get(name) {
             return Some(*index);
         }

@@ -1,8 +1,8 @@
 //! A zstd dictionary: its training, and the decompression of objects.
 
 use crate::limits::{COMPRESSION_LEVEL, OBJECT_BYTES_MAX};
+use crate::panics::lock;
 use crate::runs::file::record::damaged;
-use crate::runs::state::lock;
 use core::cell::RefCell;
 use core::fmt;
 use std::collections::BTreeMap;

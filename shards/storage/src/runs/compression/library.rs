@@ -3,8 +3,8 @@
 use super::dictionary::Dictionary;
 use super::{CompressionSettings, DictionaryTable};
 use crate::limits::STORE_DICTIONARIES_MAX;
+use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
-use crate::runs::state::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

@@ -18,41 +18,13 @@
 mod compressor;
 mod dictionary;
 mod library;
+mod run_survey;
+mod settings;
 mod survey;
 mod table;
 
-use crate::sorted_store::split_stored_key;
 pub(super) use compressor::Compressor;
 pub(super) use library::Library;
-use std::collections::BTreeMap;
-pub(super) use survey::RunSurvey;
+pub(super) use run_survey::RunSurvey;
+pub use settings::{CompressedBytes, CompressionSettings};
 pub(crate) use table::DictionaryTable;
-
-/// The keyspaces whose objects are compressed, each with the epoch in which that was turned on.
-pub type CompressionSettings = BTreeMap<Vec<u8>, u64>;
-
-/// The size of some objects before and after compression, in bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct CompressedBytes {
-    pub plain: u64,
-    pub stored: u64,
-}
-
-impl CompressedBytes {
-    #[must_use]
-    pub fn and(self, other: CompressedBytes) -> CompressedBytes {
-        let (plain, stored) = (self.plain.saturating_add(other.plain), self.stored.saturating_add(other.stored));
-        CompressedBytes { plain, stored }
-    }
-
-    /// Plain bytes for each stored byte. `None` without objects.
-    pub fn ratio(self) -> Option<f64> {
-        (self.stored != 0).then(|| self.plain as f64 / self.stored as f64)
-    }
-}
-
-/// The name of the keyspace in a stored key.
-fn keyspace_of(key: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = split_stored_key(key)?.1.split_first_chunk()?;
-    rest.get(..u16::from_le_bytes(*length).into())
-}

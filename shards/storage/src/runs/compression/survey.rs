@@ -6,30 +6,22 @@
 //!   Smaller parts wait for the next merge, because a rewrite would gain too little.
 //! - A copy of its dictionary table is damaged. The dictionaries are in memory, so no other replica is needed.
 
-use super::{CompressedBytes, CompressionSettings, keyspace_of};
+use super::{CompressedBytes, CompressionSettings};
+use crate::keys::keyspace_of_stored;
+use crate::panics::lock;
 use crate::runs::RunDisk;
 use crate::runs::file::format::entries;
 use crate::runs::file::read_ahead::ReadAhead;
 use crate::runs::file::record::Kind;
 use crate::runs::run_set::{Part, RunSet};
-use crate::runs::state::{StoreState, lock};
+use crate::runs::state::StoreState;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, OnceLock};
 
 /// The number of blocks of a run's key index from which its keyspaces are estimated. Each has about 100 keys.
 const SAMPLED_STRETCHES: usize = 8;
 /// A keyspace is a noticeable part of a run if it has one in so many of its bytes.
 const NOTICEABLE_PART: u64 = 32;
-
-/// The results of examining one run.
-#[derive(Debug, Default)]
-pub(crate) struct RunSurvey {
-    /// The noticeable keyspaces, each with the estimated size of its objects as a share of all records.
-    shares: OnceLock<BTreeMap<Vec<u8>, f64>>,
-    /// Whether both copies of the dictionary table are intact; `None` until they have been read.
-    is_table_intact: Mutex<Option<bool>>,
-}
 
 impl<D: RunDisk> Part<D> {
     /// True if the run must be rewritten. It must have been examined by [`StoreState::survey`].
@@ -60,7 +52,7 @@ impl<D: RunDisk> Part<D> {
             };
             for (key, entry) in entries(&summary) {
                 records += u64::from(entry.spot.bytes);
-                if let Some(name) = keyspace_of(key).filter(|_| entry.spot.kind == Kind::Object) {
+                if let Some(name) = keyspace_of_stored(key).filter(|_| entry.spot.kind == Kind::Object) {
                     *objects.entry(name.to_vec()).or_default() += u64::from(entry.spot.payload_bytes(key));
                 }
             }

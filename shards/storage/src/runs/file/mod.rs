@@ -1,6 +1,7 @@
 //! The file of one run: its [`mod@format`] and that of a [`record`], its [`writer`], and its reader [`run`].
 
 pub(super) mod format;
+pub(super) mod handle;
 pub(super) mod read_ahead;
 pub(super) mod record;
 pub(super) mod run;

@@ -10,17 +10,16 @@ use super::record::{Entry, Kind, Record, Spot, damaged, length_of, read_record};
 use crate::disk::{Disk, DiskFile, StdDisk, run_ready};
 use crate::error::is_unreadable;
 use crate::filter::RunFilter;
+use crate::keys::token_at;
 use crate::limits::PAGE_BYTES;
-use crate::reads::cold_get::RunFile;
-use crate::runs::RunDisk;
 use crate::runs::compaction::usage::Usage;
 use crate::runs::compression::{DictionaryTable, RunSurvey};
 use crate::runs::indexes::expiry::Expiry;
 use crate::runs::indexes::fences::FENCE_BYTES;
 use crate::runs::indexes::outline::Outline;
 use crate::runs::name::{RunName, Shared, Tokens};
+use crate::runs::{RunDisk, RunHandle};
 use crate::set_aside::unix_seconds;
-use crate::sorted_store::token_at;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::ops::Range;
@@ -298,7 +297,7 @@ impl Run<StdDisk> {
     }
 }
 
-impl<D: RunDisk> RunFile for Run<D> {
+impl<D: RunDisk> RunHandle for Run<D> {
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         self.file.descriptor()
     }

@@ -8,6 +8,7 @@ use super::record::{Codec, Entry, Kind, Record, Spot, encode_record};
 use super::run::RunContent;
 use crate::disk::{DiskFile, run_ready};
 use crate::filter::{FilterBuilder, RunFilter};
+use crate::keys::token_at;
 use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
 use crate::planted::{StorageBug, is_planted};
 use crate::purge::Purgeable;
@@ -17,7 +18,6 @@ use crate::runs::compression::{Compressor, DictionaryTable};
 use crate::runs::indexes::outline::{Outline, OutlineBuilder};
 use crate::runs::name::Tokens;
 use crate::runs::side_file::remove_file;
-use crate::sorted_store::token_at;
 use std::io;
 
 /// The default size of one disk write, in bytes. A get that queues behind a write of this size waits about a millisecond.

@@ -2,7 +2,7 @@
 
 use super::pace::{DeviceLimiter, DeviceWork};
 use crate::limits::{INDEX_ENTRY_BYTES, PIECE_BYTES};
-use crate::runs::state::lock;
+use crate::panics::lock;
 use core::cell::Cell;
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -1,0 +1,14 @@
+//! The view of a run's file that a get on the shard's own thread needs.
+
+use crate::runs::DictionaryTable;
+use std::io;
+use std::os::fd::BorrowedFd;
+
+/// A type-erased handle on a run file, for any kind of disk. Its methods mirror those of [`crate::DiskFile`].
+pub(crate) trait RunHandle: Send + Sync {
+    fn descriptor(&self) -> Option<BorrowedFd<'_>>;
+    fn head_bytes(&self) -> u64;
+    fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
+    fn decrypt(&self, offset: u64, pages: &mut [u8]);
+    fn dictionaries(&self) -> &DictionaryTable;
+}
