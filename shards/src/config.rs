@@ -104,6 +104,30 @@ impl NodeConfig {
     }
 }
 
+/// The settings of the shards that can change while a node runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Tuning {
+    pub slow_after: Duration,
+    /// Only the two rates change.
+    pub repair: RepairLimits,
+    /// It cannot exceed the limit at the start, for which memory and descriptors were checked.
+    pub connections_max: usize,
+    /// Whether the node presents itself as a Redis Cluster does not change.
+    pub redis_rules: RedisRules,
+}
+
+impl Tuning {
+    pub fn of(config: &NodeConfig) -> Tuning {
+        let NodeConfig { slow_after, repair, connections_max, .. } = *config;
+        Tuning {
+            slow_after,
+            repair,
+            connections_max,
+            redis_rules: config.redis.as_ref().map(|port| port.rules).unwrap_or_default(),
+        }
+    }
+}
+
 /// How the object cache's actual size is derived from its base size, [`NodeConfig::cache_bytes`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CacheSizing {

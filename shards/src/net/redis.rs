@@ -11,7 +11,7 @@ use rondo_protocol::view::Keyspace;
 
 use super::reader::Source;
 use super::{Channel, Socket};
-use crate::node::activity::FirstUse;
+use crate::node::first_uses::FirstUse;
 use crate::runtime::Stream;
 use crate::shard::mesh::{FIRST_SHARD, FirstMessage, WaitForRoom};
 use crate::shard::reactor::Reactor;

@@ -1,10 +1,8 @@
 //! Lets threads ask the shards who uses them and what they wait for.
 
 use core::time::Duration;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use flume::{Receiver, Sender};
 use rondo_driver::SiblingKey;
 use rondo_driver::clients::ClientCensus;
 use rondo_protocol::hot_keys::Hottest;
@@ -12,8 +10,9 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
 use rondo_storage::StoreJob;
 
-use crate::limits::{FIRST_USES_MAX, TELL_LIMIT};
+use crate::limits::TELL_LIMIT;
 use crate::node::Node;
+use crate::node::first_uses::FirstUse;
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::seconds::ShardSecond;
 
@@ -25,35 +24,9 @@ pub struct ShardPast {
     pub hottest: Hottest,
 }
 
-/// A Redis client's first use of a database, which creates its keyspace.
-#[derive(Clone, Debug)]
-pub struct FirstUse {
-    pub keyspace: String,
-    pub user: Arc<str>,
-    pub from: Option<SocketAddr>,
-}
-
-/// The first uses that are not on the record of commands yet.
-#[derive(Debug)]
-pub(crate) struct FirstUses(Sender<FirstUse>, Receiver<FirstUse>);
-
-impl Default for FirstUses {
-    fn default() -> FirstUses {
-        let (sender, receiver) = flume::bounded(FIRST_USES_MAX);
-        FirstUses(sender, receiver)
-    }
-}
-
-impl FirstUses {
-    pub(crate) fn note(&self, first_use: FirstUse) {
-        // If the queue is full, many clients are using the same few databases, and the first of them are in it.
-        let _ = self.0.try_send(first_use);
-    }
-}
-
 impl Node {
     pub fn take_first_uses(&self) -> Vec<FirstUse> {
-        self.local.first_uses.1.try_iter().collect()
+        self.local.first_uses.take()
     }
 
     /// The time on the clock of the shards.

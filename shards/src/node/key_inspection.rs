@@ -1,18 +1,14 @@
 //! Lets a thread outside the executors ask all replicas of a key what they store for it.
 
 use rondo_protocol::Event;
-use rondo_protocol::effect::Holding;
 use rondo_protocol::limits::KEY_INSPECTION_WITHIN;
 use rondo_protocol::ring::{ObjectKey, shard_of};
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::wire::reply::Refusal;
 
 use crate::limits::TELL_LIMIT;
 use crate::node::Node;
 use crate::shard::mesh::WaitForRoom;
-
-/// The result of inspecting a key: what each replica stores for it, or the reason why the inspection was refused.
-pub type KeyInspected = Result<Vec<Holding>, Refusal>;
+use crate::shard::waiting_threads::KeyInspected;
 
 impl Node {
     /// Returns what each replica currently stores for `key`. Returns `None` if the local shard that owns the key does

@@ -16,12 +16,11 @@ use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::AdminPort;
 
 use crate::clock::Clock;
-use crate::config::NodeConfig;
-use crate::node::activity::FirstUses;
-use crate::node::calls::CallQueue;
+use crate::config::{NodeConfig, Tuning};
+use crate::node::call_queue::CallQueue;
+use crate::node::first_uses::FirstUses;
 use crate::node::preflight::connections_max;
 use crate::node::start_error::{StartError, contradiction};
-use crate::node::tuning::Tuning;
 use crate::security::anonymous_clients::AnonymousClients;
 use crate::security::certificate::ServerCertificate;
 use crate::security::cluster_proof::ClusterProof;

@@ -1,6 +1,6 @@
 //! Access to the shards for threads outside the executors: they send closures, which the shards run between other work.
 
-use flume::{Receiver, Sender};
+use flume::Receiver;
 use rondo_protocol::node::ShardIndex;
 
 use crate::limits::TELL_LIMIT;
@@ -32,36 +32,5 @@ impl Node {
     ) -> Option<Vec<T>> {
         let answers: Vec<_> = self.mesh.shards().map(|shard| self.ask(shard, call.clone())).collect();
         answers.into_iter().map(|answer| answer.recv_timeout(TELL_LIMIT).ok()).collect()
-    }
-}
-
-/// Threads that are waiting for this shard to complete an operation. Each is stored with the ID of its operation.
-#[derive(Debug)]
-pub(crate) struct WaitingThreads<T> {
-    last: u64,
-    waiting: Vec<(u64, Sender<T>)>,
-}
-
-impl<T> Default for WaitingThreads<T> {
-    fn default() -> WaitingThreads<T> {
-        WaitingThreads { last: 0, waiting: Vec::new() }
-    }
-}
-
-impl<T> WaitingThreads<T> {
-    /// Registers a thread that waits for the outcome of an operation. `thread` is the channel that receives the
-    /// outcome. Returns a new ID for the operation, never 0.
-    pub(crate) fn add(&mut self, thread: Sender<T>) -> u64 {
-        self.last += 1;
-        self.waiting.push((self.last, thread));
-        self.last
-    }
-
-    /// Passes the outcome of an operation to the thread that waits for it.
-    pub(crate) fn complete(&mut self, number: u64, outcome: T) {
-        if let Some(place) = self.waiting.iter().position(|(waiting, _)| *waiting == number) {
-            // Ignore a failed send: the thread may have stopped waiting.
-            let _ = self.waiting.swap_remove(place).1.try_send(outcome);
-        }
     }
 }

@@ -1,5 +1,4 @@
-//! Saves the topology that the cluster has agreed on to disk, and passes it to all shards. [`join`] covers how a new
-//! node joins a cluster.
+//! Saves the topology that the cluster has agreed on to disk, and passes it to all shards.
 //!
 //! Shard 0 runs the consensus, and delegates saving and distributing to a dedicated thread with two requests. On
 //! `keep`, the thread writes the consensus state to disk and answers `kept`. On `adopt`, it sends a decided topology to
@@ -9,28 +8,17 @@
 //! shard 0 ──keep──► this thread: disk ──kept──► shard 0        shard 0 ──adopt──► this thread ──► every shard
 //! ```
 
-use core::time::Duration;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flume::Receiver;
-use rondo_protocol::access::Access;
-use rondo_protocol::cluster::handshake::name_cluster;
-use rondo_protocol::limits::AGREE_WITHIN;
 use rondo_protocol::node::NodeId;
-use rondo_protocol::topology::{DurableState, Member, Topology, TopologyChange, Undecided};
+use rondo_protocol::topology::{DurableState, Topology};
 use rondo_protocol::view::ClusterView;
-use rondo_storage::{Identity, Keyring, has_served, read_topology, write_topology};
+use rondo_storage::{Keyring, write_topology};
 
-use crate::config::NodeConfig;
-use crate::join::{self, Entered, FoundingOrder};
-use crate::limits::TELL_LIMIT;
-use crate::node::Node;
-use crate::node::directory::OnStep;
-use crate::node::start_error::{StartError, contradiction};
 use crate::security::certificate::ServerCertificate;
-use crate::security::tls::NodeTls;
 use crate::shard::mesh::{FIRST_SHARD, Mesh, WaitForRoom};
 use crate::shard::reactor::Reactor;
 
@@ -50,121 +38,6 @@ pub(crate) struct Outlook {
     has_left: AtomicBool,
 }
 
-/// The outcome of a proposed topology change: the epoch that contains it, or the reason why it was not made.
-pub(crate) type ChangeOutcome = Result<u64, Undecided>;
-
-/// True if the node of this data directory was removed from its cluster.
-pub fn has_left(data: &Path, keyring: &Keyring, name: &str) -> bool {
-    let kept = read_topology(data, keyring).ok().flatten().and_then(|bytes| DurableState::decode(&bytes).ok());
-    kept.is_some_and(|durable_state| durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk))
-}
-
-/// Reads the cluster's users from the data directory, without starting the node. Returns `None` if the directory does
-/// not belong to a cluster yet.
-pub fn stored_access(data: &Path, keyring: &Keyring) -> Option<Access> {
-    let kept = DurableState::decode(&read_topology(data, keyring).ok()??).ok()?;
-    Some(kept.topology.access)
-}
-
-/// The topology with which a node starts.
-pub(crate) struct StartTopology {
-    pub(crate) durable_state: DurableState,
-    /// True if this start creates a new cluster, in which case no other node can hold data yet.
-    pub(crate) is_founding: bool,
-    /// The operator's command that created the cluster, if any. The operator gets the reply once the topology is saved
-    /// to disk.
-    pub(crate) order: Option<FoundingOrder>,
-    pub(crate) tls: Arc<NodeTls>,
-}
-
-/// Determines the topology with which the node starts. It comes from the data directory, from a cluster that the node
-/// joins, or from an operator's command to create a new cluster. Also copies the cluster's keyspaces and virtual node
-/// settings into `config`.
-pub(crate) fn find(
-    config: &mut NodeConfig,
-    on_step: OnStep<'_>,
-    orders: &Receiver<FoundingOrder>,
-) -> Result<StartTopology, StartError> {
-    let kept = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
-    let senseless = |error| format!("the topology file in the data directory is invalid: {error}");
-    let kept = kept.map_err(|error| contradiction(senseless(error)))?;
-    let is_kept = kept.is_some();
-    let (durable_state, order) = match kept {
-        Some(kept) if kept.has_successor(&config.name) => return Err(superseded(&config.name)),
-        Some(kept) if Identity::is_copy(&config.data)? => {
-            let tls = NodeTls::open(&config.data, &config.keyring())?;
-            let copy = DurableState::of_copy(kept.clone(), join::draw(), &config.name, kept.topology.clone());
-            let (disk, known) = (copy.disk, copy.topology);
-            let topology = join::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
-            // If the member was removed, or its data directory was declared lost, it must not rejoin from a copy of
-            // that directory.
-            if topology.is_over_for(NodeId::of_name(&config.name), kept.disk) {
-                return Err(no_member(&config.name));
-            }
-            if topology.named(&config.name).is_some_and(|own| ![disk, kept.disk, kept.replaces].contains(&own.disk)) {
-                return Err(superseded(&config.name));
-            }
-            let durable_state = DurableState::of_copy(kept, disk, &config.name, topology);
-            // Save the new state first: this must happen before the copied directory is marked as this node's own.
-            write_topology(&config.data, &config.keyring(), &durable_state.encode())?;
-            (durable_state, None)
-        }
-        Some(kept) => (kept, None),
-        None if config.join.is_empty() && has_served(&config.data)? => {
-            let remedy = "put the files back, or start the node with --join if its cluster has other members";
-            return Err(contradiction(format!(
-                "topology and topology.copy are missing from the data directory: {remedy}"
-            )));
-        }
-        None => {
-            // A data directory restored from a backup has a cluster ID, but no topology.
-            let restored = Identity::read(&config.data).ok().map(|identity| identity.cluster_id as u64);
-            let Entered { disk, topology, order } = join::enter(config, restored, on_step, orders)?;
-            (DurableState::new(disk, &config.name, topology), order)
-        }
-    };
-    let topology = &durable_state.topology;
-    if topology.cluster != config.cluster {
-        let (own, other) = (name_cluster(&topology.cluster, topology.cluster_id), &config.cluster);
-        let remedy = "check --data and the cluster's name";
-        return Err(contradiction(format!("the data directory belongs to cluster {own}, not to {other}; {remedy}")));
-    }
-    if is_kept && topology.members.len() == 1 && config.join.iter().any(|other| *other != topology.members[0].peer_addr)
-    {
-        tracing::warn!(
-            "this node is a single-node cluster, but `join` lists other nodes: to join their cluster, start this node \
-             with an empty data directory"
-        );
-    }
-    if !topology.has_keys() && !config.is_open && !config.peer_listen.ip().is_loopback() {
-        let remedy =
-            "start this node with --insecure-no-auth, then run `rondo user create`: the first user turns TLS on";
-        return Err(contradiction(format!("the nodes of this cluster do not use TLS between them yet: {remedy}")));
-    }
-    config.vnode_bits = topology.vnode_bits;
-    config.keyspaces.clone_from(&topology.keyspaces);
-    let is_founder = topology.named(&config.name).is_some_and(|own| own.since == 0 && own.disk == durable_state.disk);
-    let tls = NodeTls::open(&config.data, &config.keyring())?;
-    Ok(StartTopology { is_founding: is_founder && !is_kept, durable_state, order, tls })
-}
-
-/// Returns this node's member record in the topology, or an error if the node is not a member. Call it after verifying
-/// that the data directory belongs to this node.
-pub(crate) fn own_entry<'a>(durable_state: &'a DurableState, name: &str) -> Result<&'a Member, StartError> {
-    let is_over = durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk);
-    durable_state.topology.named(name).filter(|_| !is_over).ok_or_else(|| no_member(name))
-}
-
-fn superseded(name: &str) -> StartError {
-    let remedy = "start the node with the newer directory or, if that is lost, with an empty one and --join";
-    contradiction(format!("this data directory is out of date, because {name} has since used a newer one: {remedy}"))
-}
-
-fn no_member(name: &str) -> StartError {
-    let remedy = "start the node with an empty directory and --join to rejoin";
-    contradiction(format!("{name} is no longer a member of the cluster: {remedy}"))
-}
-
 impl Outlook {
     pub(crate) fn new(view: ClusterView, certificate: Arc<ServerCertificate>) -> Outlook {
         certificate.set_authority(view.access.authorities.first());
@@ -173,6 +46,10 @@ impl Outlook {
 
     pub(crate) fn view(&self) -> Arc<ClusterView> {
         Arc::clone(&self.view.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::Acquire)
     }
 
     /// If `view` has a newer topology version, makes it the node's view of the cluster and sends it to every shard.
@@ -253,35 +130,6 @@ pub(crate) fn keep(
                 }
             },
         }
-    }
-}
-
-impl Node {
-    pub fn view(&self) -> Arc<ClusterView> {
-        self.outlook.view()
-    }
-
-    /// True if the node was removed from the cluster and must end.
-    pub fn has_left(&self) -> bool {
-        self.outlook.has_left.load(Ordering::Acquire)
-    }
-
-    /// The latest decided topology that this node knows. `None` if its first shard does not answer.
-    pub fn topology(&self) -> Option<Topology> {
-        let topology = self.ask(FIRST_SHARD, |reactor| reactor.driver.decided().cloned());
-        topology.recv_timeout(TELL_LIMIT).ok()?
-    }
-
-    /// Proposes a topology change to the members and waits for the result. Returns `None` if the first shard does not
-    /// answer; the change may still take effect.
-    pub fn change(&self, change: TopologyChange) -> Option<ChangeOutcome> {
-        let (sender, outcome) = flume::bounded(1);
-        let proposed = self.ask(FIRST_SHARD, move |reactor| {
-            let id = reactor.changes.add(sender);
-            reactor.drive(|driver, now, out| driver.request(now, id, change, out));
-        });
-        proposed.recv_timeout(TELL_LIMIT).ok()?;
-        outcome.recv_timeout(AGREE_WITHIN + TELL_LIMIT + Duration::from_secs(1)).ok()
     }
 }
 

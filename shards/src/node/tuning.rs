@@ -1,38 +1,13 @@
-//! The settings of the shards that can change while a node runs.
-
-use core::time::Duration;
+//! Applies changed settings to the shards of a running node.
 
 use rondo_driver::clients::RedisRules;
 use rondo_protocol::Event;
 use rondo_protocol::repair::{RepairCommand, RepairLimits};
 
-use crate::config::NodeConfig;
+use crate::config::Tuning;
 use crate::node::Node;
 use crate::shard::mesh::WaitForRoom;
 use crate::shard::reactor::Reactor;
-
-#[derive(Clone, Copy, Debug)]
-pub struct Tuning {
-    pub slow_after: Duration,
-    /// Only the two rates change.
-    pub repair: RepairLimits,
-    /// It cannot exceed the limit at the start, for which memory and descriptors were checked.
-    pub connections_max: usize,
-    /// Whether the node presents itself as a Redis Cluster does not change.
-    pub redis_rules: RedisRules,
-}
-
-impl Tuning {
-    pub fn of(config: &NodeConfig) -> Tuning {
-        let NodeConfig { slow_after, repair, connections_max, .. } = *config;
-        Tuning {
-            slow_after,
-            repair,
-            connections_max,
-            redis_rules: config.redis.as_ref().map(|port| port.rules).unwrap_or_default(),
-        }
-    }
-}
 
 impl Node {
     /// Passes new settings to all shards. Waits for space in their inboxes.

@@ -14,4 +14,5 @@ mod rounds;
 pub(crate) mod seconds;
 pub(crate) mod slow_requests;
 pub(crate) mod tick;
+pub(crate) mod waiting_threads;
 pub(crate) mod wake_timer;

@@ -16,6 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use flume::Sender;
+use rondo_driver::calls::CallAnswer;
 use rondo_driver::clients::{Clients, Destination, busy};
 use rondo_driver::{HousekeepingTask, LogTask, Output, Outputs, ReadId, WriterTask};
 use rondo_protocol::ClientRequest;
@@ -26,15 +27,13 @@ use rondo_protocol::now::Now;
 use rondo_protocol::ring::{ObjectKey, shard_of};
 use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
+use crate::config::Tuning;
 use crate::limits::{LONG_TURN, PEER_UNSENT_BYTES_MAX, TURN_BYTES_MAX, TURN_REQUESTS_MAX};
 use crate::net::{Arrivals, ClientSockets, Peers, Socket};
-use crate::node::calls::{CallOutcome, IncomingCall};
-use crate::node::key_inspection::KeyInspected;
+use crate::node::call_queue::IncomingCall;
 use crate::node::local_node::LocalNode;
 use crate::node::scripts::ScriptThread;
-use crate::node::threads::WaitingThreads;
-use crate::node::topology::{ChangeOutcome, TopologyTask};
-use crate::node::tuning::Tuning;
+use crate::node::topology::TopologyTask;
 use crate::runtime::{DeviceReader, Notify};
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::FreeSpace;
@@ -44,6 +43,7 @@ use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
 use crate::shard::seconds::Seconds;
 use crate::shard::tick::Ticks;
+use crate::shard::waiting_threads::{CallOutcome, ChangeOutcome, KeyInspected, WaitingThreads};
 use crate::shard::wake_timer::WakeTimer;
 use crate::status::catch_up::CatchUp;
 use crate::status::counters::IoCounters;
@@ -371,6 +371,14 @@ impl Reactor {
             Output::Decided { id, outcome } => self.changes.complete(id, outcome),
             Output::Call { caller, kind, body } => self.hand_on_call(IncomingCall { caller, kind, body }),
             Output::CallEnded { id, outcome } => self.calls.complete(id, outcome),
+        }
+    }
+
+    /// Passes a received call to the admin service.
+    fn hand_on_call(&mut self, call: IncomingCall) {
+        let caller = call.caller;
+        if !self.local.calls.try_push(call) {
+            self.drive(|driver, now, out| driver.answer_call(now, caller, CallAnswer::BUSY, out));
         }
     }
 
