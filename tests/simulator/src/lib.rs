@@ -45,6 +45,8 @@ pub mod registers;
 pub mod scenario;
 pub mod schedule;
 pub mod shard;
+mod shard_event;
+mod shard_life;
 pub mod simulation;
 pub mod store;
 pub mod trace;

@@ -15,7 +15,7 @@ use crate::coverage::Coverage;
 use crate::fault::{FaultKind, Seat};
 use crate::profile::NetworkMix;
 use crate::random::Random;
-use crate::world::ShardLife;
+use crate::shard_life::ShardLife;
 
 /// All connections, and the network faults that affect them.
 #[derive(Debug)]

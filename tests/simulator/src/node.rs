@@ -7,22 +7,25 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::BytesMut;
 use rondo_protocol::causality::{ActorId, Hlc, Incarnation};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{self, Planted};
+use rondo_protocol::ticket::Ticket;
 use rondo_protocol::topology::DurableState;
 use rondo_protocol::wire::PeerVersion;
 use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::{Recovered, StorageError};
 
+use crate::client::Target;
 use crate::cluster::{first_address, first_disk};
 use crate::disk::{SimDisk, Work};
 use crate::fault::Seat;
 use crate::network::Life;
 use crate::shard::SimShard;
+use crate::shard_event::ShardEvent;
 use crate::store::SharedStore;
-use crate::world::{Connection, ShardEvent};
 
 /// The Unix time at which every simulation begins, in milliseconds.
 const EPOCH_MILLIS: u64 = 1_790_000_000_000;
@@ -73,6 +76,22 @@ pub struct Node {
     copy: Option<Copy>,
     identity: Identity,
     dealt: u16,
+}
+
+/// The server side of a client connection.
+#[derive(Debug)]
+pub struct Connection {
+    pub(crate) client: usize,
+    /// The target under which the client stores the connection.
+    pub(crate) target: Target,
+    /// The shard that serves the connection.
+    pub(crate) shard: ShardIndex,
+    /// The shard's ticket for the connection, once the client has sent its greeting.
+    pub(crate) place: Option<Ticket>,
+    /// Bytes that have arrived and that the shard has not read yet.
+    pub(crate) unread: BytesMut,
+    /// The arrival time of the last byte sent to the client.
+    pub(crate) last_to_client: Instant,
 }
 
 /// The recovery of one shard, in progress.

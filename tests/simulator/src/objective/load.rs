@@ -4,11 +4,11 @@ use core::time::Duration;
 
 use rondo_protocol::ring::ObjectKey;
 
-use super::TIMEOUT;
 use crate::random::{Permille, Random};
 
 /// The number of keys that gets read. They are in sorted runs, and no cache holds them.
 pub const COLD_KEYS: usize = 1500;
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Load {

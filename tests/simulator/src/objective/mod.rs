@@ -25,13 +25,13 @@ use crate::world::World;
 pub use events::Event;
 use events::FAULTY;
 pub use figures::{Ending, Figures, Sample};
+use load::TIMEOUT;
 use load::{COLD_KEYS, new_key};
 pub use load::{Load, Pace};
 
 const MILLI: Duration = Duration::from_millis(1);
 const P99_MAX: Duration = Duration::from_millis(10);
 const GET_MAX: Duration = Duration::from_millis(200);
-const TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which a program connects, and in which it learns the usual latency before an event.
 const WARM_UP: Duration = Duration::from_millis(200);
 /// The time in which nodes get in sync after their start, and after a load.

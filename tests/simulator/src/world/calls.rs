@@ -2,42 +2,25 @@
 
 use core::time::Duration;
 
-use bytes::Bytes;
 use rondo_driver::ExpectedKey;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
-use rondo_protocol::node::{PeerShard, ShardIndex};
+use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerHello, PeerVersion};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::cluster;
 use crate::fault::{FaultKind, Seat};
 use crate::network::End;
 use crate::shard::{LinkCommand, SimShard};
+use crate::shard_event::{Heard, ShardEvent};
 
 /// The timeout of a dial.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum number of characters of a message in the trace.
 const BRIEF_CHARS: usize = 300;
-
-/// An event that arrives at one end of a peer connection.
-#[derive(Clone, Debug)]
-pub(crate) enum Heard {
-    /// The first message, and the key that the called node has to prove.
-    Hello(Box<PeerHello>, ExpectedKey),
-    Welcome(Box<Caller>),
-    /// The dial failed. Ignored if it has already succeeded.
-    Nothing {
-        to: PeerShard,
-        failure: DialFailure,
-    },
-    Message(Bytes),
-    /// The other side has closed the connection gracefully.
-    Farewell,
-    Gone,
-}
 
 impl World {
     /// Executes a shard's link command.

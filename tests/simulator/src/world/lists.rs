@@ -16,9 +16,10 @@ use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, QuorumKind, RequestOptions};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::fault::Seat;
 use crate::random::Random;
+use crate::shard_event::ShardEvent;
 
 const KEYSPACE: &[u8] = b"lww";
 const LASTING_KEYS: usize = 24;

@@ -8,11 +8,12 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::topology::{DurableState, Goal, Member, Topology, TopologyChange, Voters};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::checkers::{Violation, new_ring};
 use crate::cluster::{self, REPLICAS, original};
 use crate::fault::{FaultKind, Seat};
 use crate::random::Permille;
+use crate::shard_event::ShardEvent;
 
 /// The maximum time that a node takes to pass a new view to all its shards.
 const VIEW_TIME_MAX: Duration = Duration::from_millis(20);

@@ -29,16 +29,9 @@ use bytes::Bytes;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use rondo_protocol::ClientRequest;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::effect::RequestTimings;
-use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::probe;
-use rondo_protocol::ticket::Origin;
-use rondo_protocol::watch::ChangesRequest;
-use rondo_protocol::wire::PeerAdmitted;
-use rondo_protocol::wire::gossip::NodeState;
 use rondo_protocol::wire::reply::DataReply;
 
 use crate::checkers::Violation;
@@ -52,22 +45,23 @@ use crate::coverage::Coverage;
 use crate::disk::SimDisk;
 use crate::fault::{Fault, Seat};
 use crate::history::History;
-use crate::network::{End, Network};
+use crate::network::Network;
 use crate::node::Node;
 use crate::profile::Profile;
 use crate::random::Random;
 use crate::registers::Registers;
 use crate::schedule::Schedule;
 use crate::shard::SimShard;
+use crate::shard_event::ShardEvent;
 use crate::trace::Trace;
 use crate::workload::Workload;
 
-use calls::Heard;
+pub use crate::node::Connection;
+pub use crate::shard_life::ShardLife;
 use lists::Lists;
 use load::{FIRST_PROGRAM, LoadStep, Program};
 use passing::Passing;
-use redis::{RedisEvent, RedisOccurrence, RedisWorld};
-pub use traffic::Connection;
+use redis::{RedisOccurrence, RedisWorld};
 pub use watch_script::WatchStep;
 use watchers::{WatchOccurrence, Watchers};
 
@@ -119,14 +113,6 @@ pub struct World {
     dials: BTreeSet<u64>,
     connections: u64,
     occurrences: u64,
-}
-
-/// Identifies a shard in one life (process start) of its node.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct ShardLife {
-    pub seat: Seat,
-    pub life: u64,
-    pub shard: ShardIndex,
 }
 
 #[derive(Clone, Debug)]
@@ -184,46 +170,6 @@ pub(crate) enum Occurrence {
         number: u64,
         reply: Box<DataReply>,
     },
-}
-
-/// An event for a shard. It is queued while the core is stalled.
-#[derive(Clone, Debug)]
-pub(crate) enum ShardEvent {
-    /// An event on a peer connection.
-    Call(End, Heard),
-    /// A turn for the client connection with this number.
-    Client(u64),
-    /// The shard receives the view of this epoch.
-    View(u64),
-    /// The node's topology state has become durable.
-    Kept,
-    /// The state of another shard of the node.
-    Part(ShardIndex, Box<NodeState>),
-    /// A shard's use of the quotas, for the first shard.
-    QuotaUse(Box<rondo_driver::ShardUse>),
-    /// The answer to it.
-    QuotaShares(Box<rondo_driver::QuotaShares>),
-    /// The dialled node answers that the caller is not a member any more.
-    Told(NodeId, Box<PeerAdmitted>),
-    /// A disk operation has ended.
-    Disk(u64),
-    Redis(RedisEvent),
-    /// A timer tick.
-    Tick,
-    /// One step of the store worker.
-    StoreStep,
-    /// The store worker's flush task completes.
-    StoreTask,
-    /// A read of a sorted run has ended.
-    Read(rondo_driver::ReadId, rondo_storage::PageRead),
-    /// Compaction does one step.
-    Compact,
-    /// A request for a key that the shard owns.
-    Request(ClientRequest),
-    /// A watcher's request for notifications.
-    Changes(Box<ChangesRequest>),
-    /// A reply for a connection that the shard has.
-    Reply(Origin, DataReply, RequestTimings),
 }
 
 impl World {

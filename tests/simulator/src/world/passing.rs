@@ -15,10 +15,11 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::cluster::REPLICAS;
 use crate::fault::{FaultKind, Seat};
 use crate::random::Permille;
+use crate::shard_event::ShardEvent;
 
 const KEYSPACE: &str = "passing";
 /// The number of keys: few, so that reads hit written keys.

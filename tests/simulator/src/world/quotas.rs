@@ -4,7 +4,8 @@ use rondo_driver::ShardUse;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::topology::{QuotaChange, TopologyChange};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
+use crate::shard_event::ShardEvent;
 
 impl World {
     /// Asks a member to change a quota.

@@ -12,12 +12,13 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
 use rondo_script::Interpreter;
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::checkers::{Violation, connection_order};
 use crate::random::{Permille, Random};
 use crate::redis::{Expectation, Pipeline, RedisHistory, Reply, SHARED_KEYS};
 use crate::registers::KEYSPACE;
 use crate::shard::SimShard;
+use crate::shard_event::{RedisEvent, ShardEvent};
 
 /// The number of pipelines that each client sends.
 const PIPELINES: u32 = 14;
@@ -72,24 +73,6 @@ struct Connection {
 pub(crate) enum RedisOccurrence {
     Turn { client: usize },
     Replies { connection: u64, bytes: Bytes },
-}
-
-/// A Redis event for a shard.
-#[derive(Clone, Debug)]
-pub(crate) enum RedisEvent {
-    /// A turn for the connection, with newly arrived bytes, if any.
-    Commands {
-        connection: u64,
-        bytes: Bytes,
-    },
-    /// The client has disconnected.
-    Closed {
-        connection: u64,
-    },
-    ScriptRun {
-        script: u64,
-    },
-    Tick,
 }
 
 impl RedisWorld {

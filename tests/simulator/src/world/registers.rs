@@ -9,10 +9,11 @@ use rondo_protocol::ticket::Origin;
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{Action, Condition, DataRequest};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::fault::Seat;
 use crate::random::Permille;
 use crate::registers::Try;
+use crate::shard_event::ShardEvent;
 
 /// A fake shard index that marks replies to register clients, which have no connection.
 const HOME: ShardIndex = ShardIndex(u16::MAX);

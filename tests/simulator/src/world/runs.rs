@@ -7,9 +7,10 @@ use std::io;
 use rondo_driver::ReadId;
 use rondo_storage::{Compacted, DeviceOperation, PageRead};
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::checkers::runs::check_cache;
 use crate::random::Permille;
+use crate::shard_event::ShardEvent;
 
 /// The share of reads that take up to [`LATE_MAX`], which is long enough for several checkpoints.
 const LATE: Permille = Permille(50);

@@ -10,12 +10,13 @@ use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::DeviceOperation;
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::checkers::limits;
 use crate::fault::{FaultKind, Seat};
 use crate::history::Key;
 use crate::node::NodeState;
 use crate::shard::{Output, SimShard};
+use crate::shard_event::ShardEvent;
 
 /// The minimum time between ticks, so that a shard with an unchanged deadline does not loop at the same instant.
 const TICK_GAP: Duration = Duration::from_millis(1);

@@ -11,29 +11,15 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::next_frame;
 
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::client::Target;
 use crate::fault::Seat;
+use crate::node::Connection;
 use crate::shard::SimShard;
+use crate::shard_event::ShardEvent;
 
 /// The maximum number of pieces into which the network splits one write.
 const PIECES_MAX: u64 = 3;
-
-/// The server side of a client connection.
-#[derive(Debug)]
-pub struct Connection {
-    client: usize,
-    /// The target under which the client stores the connection.
-    target: Target,
-    /// The shard that serves the connection.
-    shard: ShardIndex,
-    /// The shard's ticket for the connection, once the client has sent its greeting.
-    place: Option<Ticket>,
-    /// Bytes that have arrived and that the shard has not read yet.
-    unread: BytesMut,
-    /// The arrival time of the last byte sent to the client.
-    last_to_client: Instant,
-}
 
 impl World {
     /// Connects a client to a node. Returns the connection's number and the node's life; `None` if the node is not

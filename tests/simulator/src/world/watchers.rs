@@ -27,13 +27,14 @@ use rondo_protocol::wire::{ClientReply, decode_reply, encode_data_reply, next_fr
 
 use super::feeds::Consumer;
 use super::watch_script::WatchScript;
-use super::{Occurrence, ShardEvent, ShardLife, World};
+use super::{Occurrence, ShardLife, World};
 use crate::checkers::Violation;
 use crate::checkers::watch::{Excuses, KeyView, Watched};
 use crate::fault::Seat;
 use crate::history::Key;
 use crate::random::{Permille, Random};
 use crate::registers;
+use crate::shard_event::ShardEvent;
 
 /// A fake shard index that marks replies to watchers, which have no connection.
 const HOME: ShardIndex = ShardIndex(u16::MAX - 3);
