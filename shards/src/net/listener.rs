@@ -5,26 +5,11 @@
 
 use std::io;
 
-use super::read_loop;
+use super::{Port, read_loop};
 use crate::limits::ACCEPT_RETRY_AFTER;
 use crate::runtime::{Listener, sleep, spawn_detached};
 use crate::shard::reactor::SharedReactor;
 use rondo_driver::ShardPhase;
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum ListenerKind {
-    Clients,
-    Peers,
-}
-
-/// A port on which a node accepts connections.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Port {
-    /// A port for binary protocol clients or for peers, where the first frame identifies the other side.
-    Framed(ListenerKind),
-    /// The port for Redis clients.
-    Redis,
-}
 
 /// Accepts connections until the shard begins to shut down. The node then shuts the listener down, which wakes this
 /// task.

@@ -11,6 +11,7 @@
 //! ```
 //! An "arrival" is a connection that is still in its handshake. A "turn" is one event-loop iteration.
 
+mod arrivals;
 mod channel;
 mod clients;
 mod greeting;
@@ -18,17 +19,19 @@ mod handshake;
 mod listener;
 mod peers;
 mod pieces;
+mod port;
 mod reader;
 mod redis;
 mod socket;
 mod vanished;
 
+pub(crate) use arrivals::Arrivals;
 pub(crate) use channel::Channel;
 pub(crate) use clients::ClientSockets;
 pub(crate) use greeting::dial_loop;
-pub(crate) use handshake::Arrivals;
-pub(crate) use listener::{ListenerKind, Port, accept_loop};
+pub(crate) use listener::accept_loop;
 pub(crate) use peers::Peers;
+pub(crate) use port::{ListenerKind, Port};
 pub(crate) use reader::{Source, read_loop};
 pub(crate) use socket::Socket;
 pub use vanished::notice_vanished_peers;

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use rondo_protocol::ticket::Ticket;
 
 use super::Socket;
-use super::handshake::Arrival;
+use super::arrivals::Arrival;
 use crate::runtime::yield_if_needed;
 use crate::shard::reactor::{Reactor, SharedReactor};
 

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use rondo_storage::{Keyring, ShardSizes, StoreRequest};
-
-use crate::shard::reactor::Reactor;
+use rondo_storage::{Keyring, ShardSizes, StoreRequest, StoreThread};
 
 #[derive(Debug)]
 pub(crate) struct Maintenance {
@@ -17,28 +15,26 @@ impl Maintenance {
     pub(crate) fn new(directory: PathBuf, keyring: Keyring) -> Maintenance {
         Maintenance { directory, keyring, sizes: None }
     }
-}
 
-impl Reactor {
     /// Asks the store thread to measure the sizes of the shard's files. If that thread's queue is full, the request is
     /// dropped; the shard notices the closed result channel and asks again.
-    pub(crate) fn measure_files(&mut self) {
+    pub(crate) fn measure_files(&mut self, store_thread: &StoreThread) {
         let (answer, sizes) = flume::bounded(1);
-        self.maintenance.sizes = Some(sizes);
-        let job = ShardSizes::measure(self.maintenance.directory.clone(), self.maintenance.keyring.clone(), answer);
-        drop(self.store_thread.ask(StoreRequest::Run(job)));
+        self.sizes = Some(sizes);
+        let job = ShardSizes::measure(self.directory.clone(), self.keyring.clone(), answer);
+        drop(store_thread.ask(StoreRequest::Run(job)));
     }
 
     /// Polls for the result of a background measurement of the shard's file sizes, and passes it to the shard's
     /// I/O-free logic (the driver). Called from the shard's periodic timer.
-    pub(crate) fn poll_maintenance(&mut self) {
-        let Some(answer) = &self.maintenance.sizes else { return };
+    pub(crate) fn poll(&mut self, driver: &mut rondo_driver::Shard) {
+        let Some(answer) = &self.sizes else { return };
         let sizes = match answer.try_recv() {
             Ok(sizes) => Some(sizes),
             Err(flume::TryRecvError::Disconnected) => None,
             Err(flume::TryRecvError::Empty) => return,
         };
-        self.maintenance.sizes = None;
-        self.driver.measured(sizes);
+        self.sizes = None;
+        driver.measured(sizes);
     }
 }

@@ -364,7 +364,7 @@ impl Reactor {
             }
             Output::Read { id, pages } => self.read_pages(id, pages),
             Output::Store(request) => self.ask_store(request),
-            Output::Measure => self.measure_files(),
+            Output::Measure => self.maintenance.measure_files(&self.store_thread),
             // The send result can be ignored, because the topology thread runs as long as the node does.
             Output::Keep(durable_state) => drop(self.tasks.send(TopologyTask::Keep(durable_state))),
             Output::Adopt(topology) => drop(self.tasks.send(TopologyTask::Adopt(topology))),

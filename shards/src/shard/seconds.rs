@@ -11,8 +11,6 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::now::Instant;
 
 use crate::limits::{LATE_PEERS_KEPT, SECOND};
-use crate::shard::reactor::Reactor;
-use crate::shard::slow_requests;
 
 #[derive(Clone, Debug)]
 pub struct ShardSecond {
@@ -78,42 +76,27 @@ impl Seconds {
     pub(crate) fn after(&self, time: Instant) -> Vec<Arc<ShardSecond>> {
         self.kept.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
     }
-}
 
-impl Reactor {
-    /// Ends the current second if it has lasted that long, and logs its slow requests.
-    pub(crate) fn end_second_if_due(&mut self) {
-        let now = self.now.instant;
-        if now - self.seconds.kept.back().map_or(Instant(0), |last| last.clients.ended) < SECOND {
-            return;
-        }
-        let clients = self.clients.end_second(now);
-        slow_requests::log(self.index, &clients.slow, self.tuning.slow_after);
-        let mut late_peers: Vec<_> = self.driver.take_link_delays(now).into_iter().collect();
+    /// True if the current second has lasted that long at `now`.
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        SECOND <= now - self.kept.back().map_or(Instant(0), |last| last.clients.ended)
+    }
+
+    /// Ends the current second. `total` is the shard's work since its start.
+    pub(crate) fn end(
+        &mut self,
+        clients: Arc<ClientSecond>,
+        mut late_peers: Vec<(NodeId, Duration)>,
+        total: ShardWork,
+    ) {
         late_peers.sort_by_key(|(_, delay)| Reverse(*delay));
         late_peers.truncate(LATE_PEERS_KEPT);
         late_peers.shrink_to_fit();
-        let total = self.total_work();
-        let before = core::mem::replace(&mut self.seconds.total, total);
+        let before = core::mem::replace(&mut self.total, total);
         let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
-        if self.seconds.kept.len() == SECONDS_KEPT {
-            self.seconds.kept.pop_front();
+        if self.kept.len() == SECONDS_KEPT {
+            self.kept.pop_front();
         }
-        self.seconds.kept.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
-    }
-
-    fn total_work(&self) -> ShardWork {
-        let ([running, waiting], store) = (self.load.times().unwrap_or_default(), self.driver.counters());
-        ShardWork {
-            running,
-            waiting,
-            commits: self.counters.commit_latency.count(),
-            commit_time: self.counters.commit_latency.sum(),
-            log_bytes: store.wal_bytes,
-            reads: store.timed_reads,
-            read_time: Duration::from_micros(store.read_micros),
-            repair_bytes: self.driver.core().stats().repair_moved_bytes,
-            throttled: Duration::from_micros(store.writes_delayed_micros),
-        }
+        self.kept.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
     }
 }

@@ -17,6 +17,8 @@ use crate::limits::{PART_INTERVAL, REPORT_INTERVAL};
 use crate::runtime::{Rest, sleep};
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::{Reactor, SharedReactor};
+use crate::shard::seconds::ShardWork;
+use crate::shard::slow_requests;
 use crate::status::catch_up::SyncChange;
 use crate::status::watch::ShardReport;
 
@@ -82,7 +84,7 @@ impl Reactor {
         self.counters.stalls += u64::from(self.ticks.is_late(now));
         self.obey(self.watch.ordered());
         let look = DiskLook { room: self.space.room(), looking_for: self.space.looking_for() };
-        self.poll_maintenance();
+        self.maintenance.poll(&mut self.driver);
         self.clients.take_repeated(now).into_iter().for_each(|request| self.route(request));
         self.admit_gathered();
         self.drive(|driver, now, out| driver.tick(now, look, out));
@@ -142,6 +144,33 @@ impl Reactor {
         }
         self.report();
         self.watch.set_draining();
+    }
+
+    /// Ends the current second if it has lasted that long, and logs its slow requests.
+    fn end_second_if_due(&mut self) {
+        let now = self.now.instant;
+        if !self.seconds.is_due(now) {
+            return;
+        }
+        let clients = self.clients.end_second(now);
+        slow_requests::log(self.index, &clients.slow, self.tuning.slow_after);
+        let late_peers = self.driver.take_link_delays(now).into_iter().collect();
+        self.seconds.end(clients, late_peers, self.total_work());
+    }
+
+    fn total_work(&self) -> ShardWork {
+        let ([running, waiting], store) = (self.load.times().unwrap_or_default(), self.driver.counters());
+        ShardWork {
+            running,
+            waiting,
+            commits: self.counters.commit_latency.count(),
+            commit_time: self.counters.commit_latency.sum(),
+            log_bytes: store.wal_bytes,
+            reads: store.timed_reads,
+            read_time: Duration::from_micros(store.read_micros),
+            repair_bytes: self.driver.core().stats().repair_moved_bytes,
+            throttled: Duration::from_micros(store.writes_delayed_micros),
+        }
     }
 
     fn sweep(&mut self) {
