@@ -1,16 +1,17 @@
 //! Reads the total and available memory of the machine and of this process's cgroups.
 
+use core::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::{fs, io, thread};
+use std::{fs, io};
 
-use flume::{RecvTimeoutError, Sender};
 use rondo_storage::planted::{StorageBug, is_planted};
 
 use super::control_group::{Limit, limit_files, own_groups, read_limit};
 use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
+use crate::periodic_thread::PeriodicThread;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
 /// Above this limit the kernel throttles all processes of the group. Cgroup v1 has no such limit.
@@ -32,26 +33,26 @@ pub(crate) struct MemoryWatch {
     /// The available memory minus the reserve that caches must leave free, in bytes. It is negative if memory is short,
     /// and `i64::MAX` if it is unknown or not monitored.
     pub(crate) headroom: Arc<AtomicI64>,
-    _alive: Sender<()>,
+    _thread: Option<PeriodicThread>,
 }
 
 impl MemoryWatch {
     pub(crate) fn start(sizing: CacheSizing) -> io::Result<MemoryWatch> {
-        let ((alive, ended), headroom) = (flume::bounded::<()>(0), Arc::new(AtomicI64::new(i64::MAX)));
-        if sizing == CacheSizing::Yielding {
-            let published = Arc::clone(&headroom);
-            let look = move || {
-                let least = scopes().filter_map(Scope::headroom).min();
-                published.store(least.unwrap_or(i64::MAX), Ordering::Relaxed);
-            };
-            look();
-            thread::Builder::new().name("memory".to_owned()).spawn(move || {
-                while ended.recv_timeout(MEMORY_LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                    look();
-                }
-            })?;
+        let headroom = Arc::new(AtomicI64::new(i64::MAX));
+        if sizing != CacheSizing::Yielding {
+            return Ok(MemoryWatch { headroom, _thread: None });
         }
-        Ok(MemoryWatch { headroom, _alive: alive })
+        let published = Arc::clone(&headroom);
+        let look = move || {
+            let least = scopes().filter_map(Scope::headroom).min();
+            published.store(least.unwrap_or(i64::MAX), Ordering::Relaxed);
+        };
+        look();
+        let thread = PeriodicThread::start("memory", MEMORY_LOOK_INTERVAL, move || {
+            look();
+            ControlFlow::Continue(())
+        })?;
+        Ok(MemoryWatch { headroom, _thread: Some(thread) })
     }
 }
 

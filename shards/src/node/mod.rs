@@ -40,12 +40,12 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::topology::DurableState;
 use rondo_storage::{Keyring, NodeDir, Wound};
 
+use crate::periodic_thread::PeriodicThread;
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::SpaceWatch;
 use crate::shard::mesh::{Mesh, WaitForRoom};
 use crate::status::Phase;
 use crate::status::watch::ShardWatch;
-use hold_watch::HoldWatch;
 use local_node::LocalNode;
 use machine_memory::MemoryWatch;
 use scripts::ScriptThread;
@@ -79,7 +79,7 @@ pub struct Node {
     /// Handles of the threads that monitor the shards' file systems; dropping them ends the threads.
     spaces: Vec<SpaceWatch>,
     /// Handle of the thread that checks the data directory's lock; dropping it ends the thread.
-    _hold_watch: HoldWatch,
+    _hold_watch: PeriodicThread,
     /// Handle of the thread that monitors the machine's memory; dropping it ends the thread.
     _memory_watch: MemoryWatch,
     /// The initial limit of each shard's object cache.

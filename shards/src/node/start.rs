@@ -9,7 +9,6 @@ use std::thread;
 use rondo_storage::write_topology;
 
 use super::directory::{self, OnStep, StartStep};
-use super::hold_watch::HoldWatch;
 use super::local_node::{self, LocalNode};
 use super::machine_memory::MemoryWatch;
 use super::memory::MemoryBound;
@@ -18,7 +17,7 @@ use super::scripts::ScriptThread;
 use super::start_error::{StartError, contradiction};
 use super::start_topology::{self, StartTopology};
 use super::topology::{self, Outlook};
-use super::{Node, boot};
+use super::{Node, boot, hold_watch};
 use crate::config::NodeConfig;
 use crate::join::FoundingOrder;
 use crate::net::{ListenerKind, Port};
@@ -84,7 +83,7 @@ impl Node {
         let spaces = (0..shards).map(watch).collect::<Result<Vec<_>, _>>().map_err(StartError::Thread)?;
         let (failed, failures) = flume::unbounded();
         let shared_spaces = spaces.iter().map(|watch| Arc::clone(&watch.space)).collect();
-        let hold_watch = HoldWatch::start(Arc::clone(directory.hold()), shared_spaces, failed.clone());
+        let hold_watch = hold_watch::start(Arc::clone(directory.hold()), shared_spaces, failed.clone());
         let _hold_watch = hold_watch.map_err(StartError::Thread)?;
         let memory_watch = MemoryWatch::start(config.cache_sizing).map_err(StartError::Thread)?;
         let outlook = Arc::new(Outlook::new(view, Arc::clone(&config.certificate)));

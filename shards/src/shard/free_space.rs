@@ -8,6 +8,7 @@
 //! Each check also writes a page, which reveals a hung disk even if nothing else is being written. It also verifies
 //! that the directory still exists, because open files remain writable after they are deleted.
 
+use core::ops::ControlFlow;
 use core::time::Duration;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -15,7 +16,6 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
 use std::time::Instant;
 
 use rondo_storage::limits::{DISK_STALLED_AFTER, PAGE_BYTES};
@@ -23,6 +23,7 @@ use rondo_storage::{Room, use_direct_io};
 use rustix::fs::{OFlags, fcntl_getfl};
 
 use crate::limits::{INODES_FREE_MIN, SPACE_LOOK_INTERVAL};
+use crate::periodic_thread::PeriodicThread;
 
 /// The file that the probe writes, in the shard's directory.
 const PROBE_NAME: &str = "probe";
@@ -162,31 +163,36 @@ impl FreeSpace {
 #[derive(Debug)]
 pub(crate) struct SpaceWatch {
     pub(crate) space: Arc<FreeSpace>,
-    _alive: flume::Sender<()>,
+    _thread: PeriodicThread,
 }
 
 impl SpaceWatch {
     /// Checks the file system of `directory` immediately, and then periodically on a new thread. Each shard has its own
     /// thread, so that one hung file system does not block the checks of other shards.
     pub(crate) fn start(shard: usize, directory: PathBuf, keep_free_bytes: u64) -> io::Result<SpaceWatch> {
+        SpaceWatch::with_interval(shard, directory, keep_free_bytes, SPACE_LOOK_INTERVAL)
+    }
+
+    fn with_interval(
+        shard: usize,
+        directory: PathBuf,
+        keep_free_bytes: u64,
+        interval: Duration,
+    ) -> io::Result<SpaceWatch> {
         let space = Arc::new(FreeSpace::default());
         let inode = fs::metadata(&directory).ok().map(|found| (found.dev(), found.ino()));
         space.look(&directory, inode, keep_free_bytes);
-        let (alive, ended) = flume::bounded::<()>(0);
-        let seen = Arc::clone(&space);
-        let watch = move || {
-            let mut probe = Probe::new(&directory);
-            while ended.recv_timeout(SPACE_LOOK_INTERVAL) == Err(flume::RecvTimeoutError::Timeout) {
-                seen.begin_look();
-                seen.look(&directory, inode, keep_free_bytes);
-                if seen.room() != Room::Gone {
-                    probe.write();
-                }
-                seen.end_look();
+        let (seen, mut probe) = (Arc::clone(&space), Probe::new(&directory));
+        let thread = PeriodicThread::start(&format!("space-{shard}"), interval, move || {
+            seen.begin_look();
+            seen.look(&directory, inode, keep_free_bytes);
+            if seen.room() != Room::Gone {
+                probe.write();
             }
-        };
-        thread::Builder::new().name(format!("space-{shard}")).spawn(watch)?;
-        Ok(SpaceWatch { space, _alive: alive })
+            seen.end_look();
+            ControlFlow::Continue(())
+        })?;
+        Ok(SpaceWatch { space, _thread: thread })
     }
 }
 
@@ -316,11 +322,35 @@ mod tests {
     }
 
     #[test]
-    fn what_the_thread_saw_is_what_the_shard_reads() {
+    fn what_the_thread_saw_is_what_the_shard_reads() -> io::Result<()> {
+        let home = tempfile::tempdir()?;
+        let (own, aside) = (home.path().join("own"), home.path().join("aside"));
+        fs::create_dir(&own)?;
+        let watch = SpaceWatch::with_interval(0, own.clone(), 0, Duration::from_millis(1))?;
+        let await_gone = |is_gone: bool| {
+            let until = Instant::now() + Duration::from_secs(10);
+            while (watch.space.room() == Room::Gone) != is_gone {
+                assert!(Instant::now() < until, "the shard still reads {:?}", watch.space.room());
+                std::thread::yield_now();
+            }
+        };
+        assert_ne!(watch.space.room(), Room::Gone);
+        // From here on, only the thread checks the directory.
+        fs::rename(&own, &aside)?;
+        await_gone(true);
+        fs::rename(&aside, &own)?;
+        await_gone(false);
+        Ok(())
+    }
+
+    #[test]
+    fn each_state_is_read_as_it_was_stored() {
         let space = FreeSpace::default();
         assert_eq!(space.room(), Room::Unknown);
-        let room = Room::NoInodes { free_bytes: 7, free_inodes: 3 };
-        space.set(room);
-        assert_eq!(space.room(), room);
+        let (enough, little) = (Room::Enough { free_bytes: 9 }, Room::Little { free_bytes: 8 });
+        for room in [enough, little, Room::NoInodes { free_bytes: 7, free_inodes: 3 }, Room::Gone, Room::Unknown] {
+            space.set(room);
+            assert_eq!(space.room(), room);
+        }
     }
 }
