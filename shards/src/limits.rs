@@ -100,7 +100,7 @@ pub const DEVICE_READ_BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
 /// reads are refused.
 pub const DEVICE_READS_QUEUED_MAX: usize = 4096;
 /// Maximum size, in bytes, of a read buffer that is kept for reuse. A get needs less, unless its value is large.
-pub const DEVICE_BUFFER_KEPT_BYTES_MAX: usize = 32 << 10;
+pub const DEVICE_SPARE_BUFFER_BYTES_MAX: usize = 32 << 10;
 /// Maximum number of times that a disk read is retried after `EAGAIN` or `EINTR` while it makes no progress. After that
 /// the read fails.
 pub const DEVICE_READ_RETRIES_MAX: u8 = 16;

@@ -143,7 +143,7 @@ impl Channel {
                     match tls.open(sealed, buffer) {
                         // Send the TCP ACK for the end of the handshake immediately; the kernel would delay it by 40
                         // ms. Many clients hold back their first request until this ACK (Nagle's algorithm).
-                        Ok(0) if is_greeting && !tls.connection.is_handshaking() => stream.confirm(),
+                        Ok(0) if is_greeting && !tls.connection.is_handshaking() => stream.quick_ack(),
                         Ok(0) => {}
                         Ok(opened) => return Poll::Ready(Ok(opened)),
                         Err(error) => {

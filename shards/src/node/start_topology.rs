@@ -19,15 +19,15 @@ use crate::security::tls::NodeTls;
 
 /// True if the node of this data directory was removed from its cluster.
 pub fn has_left(data: &Path, keyring: &Keyring, name: &str) -> bool {
-    let kept = read_topology(data, keyring).ok().flatten().and_then(|bytes| DurableState::decode(&bytes).ok());
-    kept.is_some_and(|durable_state| durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk))
+    let saved = read_topology(data, keyring).ok().flatten().and_then(|bytes| DurableState::decode(&bytes).ok());
+    saved.is_some_and(|durable_state| durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk))
 }
 
 /// Reads the cluster's users from the data directory, without starting the node. Returns `None` if the directory does
 /// not belong to a cluster yet.
 pub fn stored_access(data: &Path, keyring: &Keyring) -> Option<Access> {
-    let kept = DurableState::decode(&read_topology(data, keyring).ok()??).ok()?;
-    Some(kept.topology.access)
+    let saved = DurableState::decode(&read_topology(data, keyring).ok()??).ok()?;
+    Some(saved.topology.access)
 }
 
 /// The topology with which a node starts.
@@ -49,31 +49,31 @@ pub(crate) fn find(
     on_step: OnStep<'_>,
     orders: &Receiver<FoundingOrder>,
 ) -> Result<StartTopology, StartError> {
-    let kept = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
-    let senseless = |error| format!("the topology file in the data directory is invalid: {error}");
-    let kept = kept.map_err(|error| contradiction(senseless(error)))?;
-    let is_kept = kept.is_some();
-    let (durable_state, order) = match kept {
-        Some(kept) if kept.has_successor(&config.name) => return Err(superseded(&config.name)),
-        Some(kept) if Identity::is_copy(&config.data)? => {
+    let saved = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
+    let invalid = |error| format!("the topology file in the data directory is invalid: {error}");
+    let saved = saved.map_err(|error| contradiction(invalid(error)))?;
+    let is_saved = saved.is_some();
+    let (durable_state, order) = match saved {
+        Some(saved) if saved.has_successor(&config.name) => return Err(superseded(&config.name)),
+        Some(saved) if Identity::is_copy(&config.data)? => {
             let tls = NodeTls::open(&config.data, &config.keyring())?;
-            let copy = DurableState::of_copy(kept.clone(), join::draw(), &config.name, kept.topology.clone());
+            let copy = DurableState::of_copy(saved.clone(), join::draw(), &config.name, saved.topology.clone());
             let (disk, known) = (copy.disk, copy.topology);
-            let topology = join::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
+            let topology = join::rejoin_with_new_disk(config, (disk, saved.disk), known, &tls, on_step)?;
             // If the member was removed, or its data directory was declared lost, it must not rejoin from a copy of
             // that directory.
-            if topology.is_over_for(NodeId::of_name(&config.name), kept.disk) {
+            if topology.is_over_for(NodeId::of_name(&config.name), saved.disk) {
                 return Err(no_member(&config.name));
             }
-            if topology.named(&config.name).is_some_and(|own| ![disk, kept.disk, kept.replaces].contains(&own.disk)) {
+            if topology.named(&config.name).is_some_and(|own| ![disk, saved.disk, saved.replaces].contains(&own.disk)) {
                 return Err(superseded(&config.name));
             }
-            let durable_state = DurableState::of_copy(kept, disk, &config.name, topology);
+            let durable_state = DurableState::of_copy(saved, disk, &config.name, topology);
             // Save the new state first: this must happen before the copied directory is marked as this node's own.
             write_topology(&config.data, &config.keyring(), &durable_state.encode())?;
             (durable_state, None)
         }
-        Some(kept) => (kept, None),
+        Some(saved) => (saved, None),
         None if config.join.is_empty() && has_served(&config.data)? => {
             let remedy = "put the files back, or start the node with --join if its cluster has other members";
             return Err(contradiction(format!(
@@ -93,7 +93,9 @@ pub(crate) fn find(
         let remedy = "check --data and the cluster's name";
         return Err(contradiction(format!("the data directory belongs to cluster {own}, not to {other}; {remedy}")));
     }
-    if is_kept && topology.members.len() == 1 && config.join.iter().any(|other| *other != topology.members[0].peer_addr)
+    if is_saved
+        && topology.members.len() == 1
+        && config.join.iter().any(|other| *other != topology.members[0].peer_addr)
     {
         tracing::warn!(
             "this node is a single-node cluster, but `join` lists other nodes: to join their cluster, start this node \
@@ -109,7 +111,7 @@ pub(crate) fn find(
     config.keyspaces.clone_from(&topology.keyspaces);
     let is_founder = topology.named(&config.name).is_some_and(|own| own.since == 0 && own.disk == durable_state.disk);
     let tls = NodeTls::open(&config.data, &config.keyring())?;
-    Ok(StartTopology { is_founding: is_founder && !is_kept, durable_state, order, tls })
+    Ok(StartTopology { is_founding: is_founder && !is_saved, durable_state, order, tls })
 }
 
 /// Returns this node's member record in the topology, or an error if the node is not a member. Call it after verifying

@@ -90,11 +90,11 @@ pub(crate) fn keep(
     for task in tasks {
         match task {
             TopologyTask::Keep(durable_state) => {
-                let kept = write_topology(&directory, &keyring, &durable_state.encode());
-                if let Err(error) = &kept {
+                let written = write_topology(&directory, &keyring, &durable_state.encode());
+                if let Err(error) = &written {
                     tracing::error!(%error, "cannot save the cluster topology in the data directory; retrying");
                 }
-                let is_durable = kept.is_ok();
+                let is_durable = written.is_ok();
                 mesh.run(FIRST_SHARD, WaitForRoom::Always, move |reactor| {
                     reactor.drive(|driver, now, out| driver.kept(now, is_durable, out));
                 });

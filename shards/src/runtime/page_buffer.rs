@@ -129,11 +129,11 @@ mod tests {
     #[test]
     fn a_buffer_for_a_large_object_is_not_kept() {
         let spare = Spare::default();
-        let (kept, _) = use_buffer(&spare, BATCH_BYTES_WANTED);
+        let (first, _) = use_buffer(&spare, BATCH_BYTES_WANTED);
         for _ in 0..2 {
             assert!(!use_buffer(&spare, SPARE_BYTES_MAX + PAGE_BYTES).1);
         }
-        assert_eq!(use_buffer(&spare, PAGE_BYTES), (kept, true));
+        assert_eq!(use_buffer(&spare, PAGE_BYTES), (first, true));
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl Stream {
     }
 
     /// Acknowledges the received bytes at once (`TCP_QUICKACK`).
-    pub(crate) fn confirm(&self) {
+    pub(crate) fn quick_ack(&self) {
         // Ignore errors: if the socket is already closed, the next read reports that.
         let _ = sockopt::set_tcp_quickack(&self.socket, true);
     }

@@ -163,16 +163,16 @@ fn the_end_of_a_rest_does_not_shorten_the_next_one() {
 fn tasks_and_their_sockets_are_dropped_at_the_end() {
     let ends = run(|| async {
         let (near, far) = connected().await;
-        let kept = Arc::new(());
-        let held = Arc::clone(&kept);
+        let counted = Arc::new(());
+        let held = Arc::clone(&counted);
         spawn_detached(async move {
             let _held = (held, near);
             pending::<()>().await;
         });
-        (kept, far.duplicate().expect("a descriptor is free"))
+        (counted, far.duplicate().expect("a descriptor is free"))
     });
-    for (kept, far) in ends {
-        assert_eq!(Arc::strong_count(&kept), 1);
+    for (counted, far) in ends {
+        assert_eq!(Arc::strong_count(&counted), 1);
         assert_eq!(rustix::io::read(far, &mut [0; 8]), Ok(0), "the other end is closed");
     }
 }

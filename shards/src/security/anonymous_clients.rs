@@ -141,8 +141,8 @@ mod tests {
         for number in 0..2 * ANONYMOUS_CLIENTS_MAX {
             clients.enter(HERE, &format!("{number:04}"), start + Duration::from_secs(number as u64));
         }
-        let kept = names(&clients, start + Duration::from_secs(600));
-        assert_eq!((kept.len(), &*kept[0]), (ANONYMOUS_CLIENTS_MAX, &*format!("{ANONYMOUS_CLIENTS_MAX:04}")));
+        let listed = names(&clients, start + Duration::from_secs(600));
+        assert_eq!((listed.len(), &*listed[0]), (ANONYMOUS_CLIENTS_MAX, &*format!("{ANONYMOUS_CLIENTS_MAX:04}")));
         clients.enter(HERE, &"x".repeat(10_000), start + Duration::from_secs(600));
         assert!(clients.list().iter().all(|client| client.name.len() <= ANONYMOUS_NAME_CHARACTERS_MAX));
     }

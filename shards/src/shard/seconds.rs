@@ -40,7 +40,7 @@ pub struct ShardWork {
 #[derive(Debug, Default)]
 pub(crate) struct Seconds {
     /// Oldest first.
-    kept: VecDeque<Arc<ShardSecond>>,
+    recent: VecDeque<Arc<ShardSecond>>,
     /// The work up to the end of the last second.
     total: ShardWork,
 }
@@ -74,12 +74,12 @@ impl ShardWork {
 impl Seconds {
     /// The seconds that have ended after `time`, newest first.
     pub(crate) fn after(&self, time: Instant) -> Vec<Arc<ShardSecond>> {
-        self.kept.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
+        self.recent.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
     }
 
     /// True if the current second has lasted that long at `now`.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
-        SECOND <= now - self.kept.back().map_or(Instant(0), |last| last.clients.ended)
+        SECOND <= now - self.recent.back().map_or(Instant(0), |last| last.clients.ended)
     }
 
     /// Ends the current second. `total` is the shard's work since its start.
@@ -94,9 +94,9 @@ impl Seconds {
         late_peers.shrink_to_fit();
         let before = core::mem::replace(&mut self.total, total);
         let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
-        if self.kept.len() == SECONDS_KEPT {
-            self.kept.pop_front();
+        if self.recent.len() == SECONDS_KEPT {
+            self.recent.pop_front();
         }
-        self.kept.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
+        self.recent.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
     }
 }

@@ -34,7 +34,7 @@ pub(super) use self::transfer::Transfer;
 use self::transfer::{Buffer, Finished};
 use super::io_uring_probe::is_io_uring_available;
 use crate::limits::{
-    DEVICE_BUFFER_KEPT_BYTES_MAX, DEVICE_READ_BYTES_IN_FLIGHT_MAX, DEVICE_READS_IN_FLIGHT_MAX, DEVICE_READS_QUEUED_MAX,
+    DEVICE_READ_BYTES_IN_FLIGHT_MAX, DEVICE_READS_IN_FLIGHT_MAX, DEVICE_READS_QUEUED_MAX, DEVICE_SPARE_BUFFER_BYTES_MAX,
 };
 
 /// An owned handle that keeps a file open while it is being read.
@@ -185,7 +185,7 @@ impl<T> DeviceReader<T> {
             self.bytes_in_flight -= bytes_wanted;
             let tag = self.in_flight.remove(read).expect("each read finishes once");
             take(tag, outcome.map(|bytes| &mut buffer.bytes_mut()[..bytes]).map_err(io::Error::from));
-            if buffer.capacity() <= DEVICE_BUFFER_KEPT_BYTES_MAX {
+            if buffer.capacity() <= DEVICE_SPARE_BUFFER_BYTES_MAX {
                 self.spare_buffers.push(buffer);
             }
         }

@@ -114,7 +114,7 @@ fn large_reads_the_end_of_the_file_and_errors_are_reported_each_to_its_tag() {
         }
         let outcomes = finish(&mut reader, 0).await;
         assert!(outcomes.iter().map(|(_, outcome)| outcome.as_deref()).eq(reads.map(|(.., expected)| expected)));
-        assert!(reader.spare_buffers.iter().all(|buffer| buffer.capacity() <= DEVICE_BUFFER_KEPT_BYTES_MAX));
+        assert!(reader.spare_buffers.iter().all(|buffer| buffer.capacity() <= DEVICE_SPARE_BUFFER_BYTES_MAX));
     });
 }
 
