@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_ENTRY_BYTES};
 use crate::options::Options;
 use crate::outcome::{Context, Get};
-use crate::watch::cached::WatchedCache;
+use crate::watch::cached::table::WatchedCache;
 
 /// Size limits of the client's cache of get results.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

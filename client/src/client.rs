@@ -41,7 +41,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::batch;
 use crate::cache::{CacheBounds, CacheLookup};
 use crate::connection::Ask;
-use crate::error::Error;
+use crate::error::{Error, wrong_kind};
 use crate::keys::{self, Keys, KeysWanted};
 use crate::limits::{ANSWER_GRACE, CONNECT_TIMEOUT};
 use crate::login::Login;
@@ -50,6 +50,7 @@ use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::pool::Pool;
 use crate::retry::RetryPolicy;
 use crate::routing::{Routing, Target};
+use crate::watch::cached;
 
 /// A client of one cluster. Cheap to clone; clones share connections, topology and retry budget.
 #[derive(Clone, Debug)]
@@ -362,7 +363,7 @@ impl Client {
         options.check().map_err(Error::BadInput)?;
         let began = Instant::now();
         if options.is_watched
-            && let Some(get) = self.pool.cache.watched.get(self, &key, options, began).await?
+            && let Some(get) = cached::get(self, &key, options, began).await?
         {
             return Ok(get);
         }
@@ -403,8 +404,4 @@ impl Client {
     async fn perform(&self, operation: Operation, options: &Options) -> Result<Outcome, Error> {
         batch::perform(&self.pool, vec![operation], options, &mut |_, _| true).await.remove(0)
     }
-}
-
-pub(crate) fn wrong_kind() -> Error {
-    Error::Protocol { address: "the cluster".into(), reason: "the response type does not match the request".into() }
 }

@@ -22,8 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::channel::Channel;
-use crate::client::wrong_kind;
-use crate::error::Error;
+use crate::error::{Error, wrong_kind};
 use crate::limits::{
     ANSWER_GRACE, CONNECT_TIMEOUT, IN_FLIGHT_MAX, QUEUED_PER_CONNECTION_MAX, SILENCE_MAX, WRITE_BYTES_MAX,
 };

@@ -254,6 +254,10 @@ impl Error {
     }
 }
 
+pub(crate) fn wrong_kind() -> Error {
+    Error::Protocol { address: "the cluster".into(), reason: "the response type does not match the request".into() }
+}
+
 fn message_of(refusal: Refusal, retry_after: Option<Duration>) -> &'static str {
     QuotaRefusal::of(refusal, retry_after).map_or(words_of(refusal).1, QuotaRefusal::message)
 }

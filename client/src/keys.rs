@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
-use crate::error::{BadInput, Error};
+use crate::error::{BadInput, Error, wrong_kind};
 use crate::options::Options;
 use crate::outcome::{Get, Outcome};
 use crate::pool::Pool;
@@ -91,7 +91,7 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
                 return Ok(Keys { keys: values, next: next.filter(|next: &KeyCursor| !next.is_end()) });
             }
             Ok(Answer::Data(Err(error))) | Err(error) => error,
-            Ok(_) => return Err(crate::client::wrong_kind()),
+            Ok(_) => return Err(wrong_kind()),
         };
         let Some(after) = pool.retry_after(&error, true, attempt, deadline) else { return Err(error) };
         tokio::time::sleep(after).await;

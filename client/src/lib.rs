@@ -64,6 +64,7 @@ pub mod limits;
 pub mod lock;
 pub mod login;
 mod metrics;
+mod mutex;
 mod node_health;
 pub mod options;
 pub mod outcome;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::limits::ADDRESS_SHUNNED;
-use crate::pool::lock;
+use crate::mutex::lock;
 
 /// How a node responds, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

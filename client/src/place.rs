@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::pool::lock;
+use crate::mutex::lock;
 
 /// Receives the result of an attempt to open a connection.
 pub(crate) type OpeningResult = watch::Receiver<Option<Result<Connection, Error>>>;

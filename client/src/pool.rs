@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ahash::AHashMap;
 use rondo_protocol::lateness::Awaited;
@@ -23,6 +23,7 @@ use crate::limits::{
 };
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
+use crate::mutex::lock;
 use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
 use crate::place::{ConnectionSlot, Place, SlotContent};
 use crate::race::Race;
@@ -390,9 +391,4 @@ async fn open_any(
             Some(_) | None => {}
         }
     }
-}
-
-/// Locks `mutex`, ignoring poisoning: no update here can be left half done.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
