@@ -2,8 +2,9 @@
 //!
 //! The servers run in this process. The tests wait for replies and never sleep.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use rondo_client::limits::ANSWER_GRACE;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::{
     Action, BadInput, CacheBounds, Changed, Client, Condition, Context, Error, KeysWanted, Operation, Options, Outcome,
@@ -288,9 +289,20 @@ async fn refusals_are_retried_until_the_budget_is_empty() {
 async fn a_silent_server_costs_no_more_than_the_timeout() {
     let server = FakeServer::start();
     let client = never_retrying(&server).await;
+    client.get("k", &options()).await.expect("the connection is open");
     server.behave(Behaviour::Silent);
-    let error = client.get("k", &options().timeout(Duration::from_millis(20))).await.expect_err("no answer");
+    let timeout = Duration::from_millis(200);
+    let (options, limit) = (options().timeout(timeout), timeout + ANSWER_GRACE + timeout / 2);
+    let began = Instant::now();
+    // A busy machine delays the timers of the get and of the limit alike. The limit starts after the get and is polled
+    // after it, so it wins only if the get has set a later time.
+    let error = tokio::select! {
+        biased;
+        answer = client.get("k", &options) => answer.expect_err("no answer"),
+        () = async { tokio::time::sleep(limit).await } => panic!("the get still waits after {limit:?}"),
+    };
     assert!(matches!(error, Error::NoAnswer { .. }), "{error}");
+    assert!(timeout <= began.elapsed(), "the get gave up after {:?}", began.elapsed());
 }
 
 #[test]
