@@ -43,8 +43,8 @@ enum DialError {
     #[error("the peer's handshake response is malformed: {0}")]
     Malformed(#[from] DecodeError),
     #[error(
-        "the peer does not know the cluster key: it is a different node, or its data directory is new; check its \
-         `cluster-key-file`"
+        "the node at this address is not accepted: it has not proved that it knows the cluster key; check that the \
+         address belongs to the member, and that `cluster-key-file` has the same key on both nodes"
     )]
     Unproved,
     #[error("the peer sent an unexpected response to the handshake (PEER_HELLO)")]

@@ -47,7 +47,8 @@ impl NodeTls {
         let private = rondo_storage::node_key(data, keyring, draw_private_key)?;
         let unfit = |error| {
             let data = data.display();
-            contradiction(format!("the file node-key in {data} has no private key ({error}): remove it and its copy"))
+            let remedy = "remove node-key and node-key.copy, so that the node generates a new key at its next start";
+            contradiction(format!("the file node-key in {data} has no usable private key ({error}): {remedy}"))
         };
         NodeTls::new(private).map(Arc::new).map_err(unfit)
     }
@@ -55,7 +56,8 @@ impl NodeTls {
     fn new(pkcs8: Vec<u8>) -> Result<NodeTls, Error> {
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8));
         let signing = library::sign::any_ecdsa_type(&private)?;
-        let public = signing.public_key().ok_or(Error::General("cannot derive the public key".to_owned()))?;
+        let unsupported = || Error::General("the TLS library cannot compute its public key".to_owned());
+        let public = signing.public_key().ok_or_else(unsupported)?;
         let public = CertificateDer::from(public.as_ref().to_vec());
         let key = key_of(&public);
         let identity = Arc::new(CertifiedKey::new(vec![public], signing));
