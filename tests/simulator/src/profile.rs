@@ -3,13 +3,18 @@
 //! Swarm testing: each run disables about half of the kinds of fault. The remaining ones then occur in combinations
 //! that a run with all faults would rarely reach.
 
+mod faults;
+mod workloads;
+
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use rondo_protocol::limits::SWEEP_INTERVAL;
 
 use crate::fault::FaultKind;
 use crate::random::{Permille, Random};
+
+pub use faults::{DiskMix, NetworkMix, StepWeights};
+pub use workloads::{RegisterMix, WorkloadMix};
 
 /// The parameters that a seed determines before the run begins.
 #[derive(Clone, Debug)]
@@ -76,103 +81,6 @@ pub struct SmallLimits {
     /// The bytes that may wait for the log before the store is overloaded.
     pub pending_bytes_max: usize,
     pub segment_bytes: u64,
-}
-
-/// The latency and the fault rates of the network.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NetworkMix {
-    /// The minimum and maximum latency without faults.
-    pub latency: (Duration, Duration),
-    pub drop: Permille,
-    pub duplicate: Permille,
-    /// The share of messages that may be reordered.
-    pub reorder: Permille,
-    /// The share of messages that are delayed by up to `delay_max`.
-    pub delay: Permille,
-    /// The maximum extra delay of a delayed message.
-    pub delay_max: Duration,
-    /// The share of messages blocked by a partition that are delivered up to `held_max` later.
-    pub held: Permille,
-    /// The share of client requests that are delayed by up to `held_max`.
-    pub late_requests: Permille,
-    /// The maximum delay for `held` and `late_requests`.
-    pub held_max: Duration,
-}
-
-/// The latency of disks and their behaviour in a crash.
-#[derive(Clone, Copy, Debug)]
-pub struct DiskMix {
-    pub latency: (Duration, Duration),
-    /// The share of unsynced pieces that survive a crash; the others are lost or garbled.
-    pub kept: Permille,
-    /// Of the pieces not kept, those that are garbled rather than lost.
-    pub garbled: Permille,
-    /// The size of the pieces that a crash keeps or loses as a whole: 512 or 4,096 bytes.
-    pub piece_bytes: usize,
-}
-
-/// The relative frequency of each kind of fault step.
-#[derive(Clone, Debug, Default)]
-pub struct StepWeights(BTreeMap<FaultKind, u16>);
-
-/// The workload of the register clients.
-#[derive(Clone, Copy, Debug)]
-pub struct RegisterMix {
-    /// The number of clients, each with one operation at a time.
-    pub clients: usize,
-    /// The total number of operations before the faults end.
-    pub operations: usize,
-    /// The number of registers: few, so that clients contend.
-    pub keys: usize,
-    /// The share of changes with a TTL, which is at most half a second.
-    pub brief: Permille,
-    /// The share of changes sent as edits. An edit with an unknown outcome is not retried.
-    pub edits: Permille,
-    /// The share of operations before which a client begins a new session.
-    pub new_sessions: Permille,
-    /// The share of requests and replies that are delayed by up to a second.
-    pub late: Permille,
-    /// The share of requests and replies that are lost.
-    pub lost: Permille,
-    /// The maximum number of attempts per operation.
-    pub tries_max: u32,
-    /// Whether some reads ask for any single copy.
-    pub looks: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct WorkloadMix {
-    /// The number of clients, each with one request (or batch) at a time.
-    pub clients: usize,
-    /// The total number of operations before the faults end.
-    pub operations: usize,
-    /// The number of keys per keyspace: few, so that writers conflict.
-    pub keys: usize,
-    /// The share of operations that are writes.
-    pub writes: Permille,
-    /// The share of writes that are deletes.
-    pub deletes: Permille,
-    /// The share of puts with a TTL.
-    pub brief: Permille,
-    /// The maximum TTL.
-    pub ttl_max: Duration,
-    /// The share of writes that carry the context of a preceding get.
-    pub informed: Permille,
-    /// The share of requests that are batches.
-    pub batches: Permille,
-    /// The share of requests sent to a random node, which need not own the key.
-    pub stray: Permille,
-    /// The share of requests that use the keyspace's default level (quorum). The others use a random level.
-    pub default_level: Permille,
-    /// The share of requests that allow a sloppy quorum.
-    pub sloppy: Permille,
-    /// The share of keys drawn from the last-write-wins keyspace.
-    pub lww: Permille,
-    pub value_bytes_max: usize,
-    /// A client pauses up to this long between two operations.
-    pub pause: Duration,
-    /// The timeout that requests carry.
-    pub timeout: Duration,
 }
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -382,154 +290,10 @@ impl Profile {
     }
 }
 
-impl NetworkMix {
-    fn draw(random: &mut Random) -> NetworkMix {
-        NetworkMix {
-            latency: (MILLI / 20, *random.pick(&[MILLI / 5, MILLI, MILLI * 5])),
-            drop: perhaps(random, &[5, 30, 150]),
-            duplicate: perhaps(random, &[5, 50, 200]),
-            reorder: perhaps(random, &[20, 200, 500]),
-            delay: perhaps(random, &[5, 50, 150]),
-            delay_max: *random.pick(&[MILLI * 30, MILLI * 200, MILLI * 900]),
-            held: perhaps(random, &[50, 500]),
-            late_requests: perhaps(random, &[5, 50]),
-            held_max: *random.pick(&[MILLI * 800, MILLI * 3000]),
-        }
-    }
-}
-
-impl DiskMix {
-    fn draw(random: &mut Random) -> DiskMix {
-        DiskMix {
-            latency: (MILLI / 20, *random.pick(&[MILLI / 5, MILLI * 2, MILLI * 8])),
-            kept: *random.pick(&[Permille(0), Permille(300), Permille(700), Permille(950)]),
-            garbled: *random.pick(&[Permille(0), Permille(200), Permille(800)]),
-            piece_bytes: *random.pick(&[512, 4096]),
-        }
-    }
-}
-
-/// The kinds of fault step, in the order of [`StepWeights::by_kind`], each with its possible weights when enabled.
-const STEPS: [(FaultKind, &[u16]); 23] = [
-    (FaultKind::Partition, &[1, 3]),
-    (FaultKind::OneWay, &[1, 3]),
-    (FaultKind::Crash, &[1, 4]),
-    (FaultKind::CrashAll, &[1, 2]),
-    (FaultKind::CleanRestart, &[1, 2]),
-    (FaultKind::Moved, &[1, 3]),
-    (FaultKind::SlowDisk, &[1, 2]),
-    (FaultKind::FailedWrite, &[1, 3]),
-    (FaultKind::FullDisk, &[1, 3]),
-    (FaultKind::HungDisk, &[1, 2]),
-    (FaultKind::ClockJump, &[1, 3]),
-    (FaultKind::Stall, &[1, 2]),
-    (FaultKind::Disconnect, &[1]),
-    (FaultKind::NewView, &[1, 3]),
-    (FaultKind::NewRing, &[1, 3]),
-    (FaultKind::NewRack, &[1]),
-    (FaultKind::Replaced, &[1, 3]),
-    (FaultKind::NewCopies, &[]),
-    (FaultKind::NewKeyspace, &[1, 3]),
-    (FaultKind::LostDisk, &[1]),
-    (FaultKind::Recovered, &[1]),
-    (FaultKind::Rot, &[1]),
-    (FaultKind::NewUsers, &[1, 3]),
-];
-
-impl StepWeights {
-    /// Enables only these kinds, with these weights.
-    pub fn of<const N: usize>(weights: [(FaultKind, u16); N]) -> StepWeights {
-        StepWeights(weights.into())
-    }
-
-    /// Sets the weight of a kind. Zero disables it.
-    pub fn set(&mut self, kind: FaultKind, weight: u16) {
-        self.0.insert(kind, weight);
-    }
-
-    /// Whether any of these kinds is enabled.
-    pub fn has(&self, kinds: &[FaultKind]) -> bool {
-        kinds.iter().any(|kind| self.0.get(kind).is_some_and(|weight| 0 < *weight))
-    }
-
-    /// Each kind of fault step with its weight.
-    pub fn by_kind(&self) -> [(FaultKind, u16); STEPS.len()] {
-        STEPS.map(|(kind, _)| (kind, self.0.get(&kind).copied().unwrap_or_default()))
-    }
-
-    fn lose_nothing(&mut self) {
-        [FaultKind::LostDisk, FaultKind::Recovered, FaultKind::Rot].into_iter().for_each(|kind| self.set(kind, 0));
-    }
-
-    fn draw(random: &mut Random) -> StepWeights {
-        let mut weights = StepWeights::default();
-        // `Moved` is drawn last: changing the order of the draws would change the run of every seed.
-        let (last, first): (Vec<_>, Vec<_>) = STEPS.into_iter().partition(|(kind, _)| *kind == FaultKind::Moved);
-        for (kind, choices) in first.into_iter().chain(last) {
-            weights.set(
-                kind,
-                match kind {
-                    FaultKind::NewCopies => 0,
-                    // Rare, because data loss on a majority of replicas disables many checks.
-                    FaultKind::Recovered => u16::from(random.happens(Permille(100))),
-                    _ => perhaps(random, choices).0,
-                },
-            );
-        }
-        weights
-    }
-}
-
-impl WorkloadMix {
-    fn draw(random: &mut Random) -> WorkloadMix {
-        WorkloadMix {
-            clients: random.between(3, 8) as usize,
-            operations: random.between(150, 400) as usize,
-            keys: random.between(1, 6) as usize,
-            writes: Permille(random.between(300, 700) as u16),
-            deletes: *random.pick(&[Permille(0), Permille(100), Permille(300)]),
-            brief: perhaps(random, &[100, 500]),
-            ttl_max: *random.pick(&[MILLI * 50, MILLI * 1000, MILLI * 5000]),
-            informed: *random.pick(&[Permille(200), Permille(700), Permille(950)]),
-            batches: perhaps(random, &[50, 300]),
-            stray: *random.pick(&[Permille(0), Permille(300), Permille(1000)]),
-            default_level: *random.pick(&[Permille(300), Permille(800)]),
-            sloppy: *random.pick(&[Permille(0), Permille(300), Permille(1000)]),
-            lww: *random.pick(&[Permille(200), Permille(500), Permille(800)]),
-            value_bytes_max: *random.pick(&[32, 700, 9000]),
-            pause: *random.pick(&[MILLI * 2, MILLI * 15, MILLI * 60]),
-            timeout: *random.pick(&[MILLI * 150, MILLI * 600, MILLI * 2000]),
-        }
-    }
-}
-
-impl RegisterMix {
-    fn draw(random: &mut Random) -> RegisterMix {
-        RegisterMix {
-            clients: random.between(2, 5) as usize,
-            operations: random.between(40, 90) as usize,
-            keys: random.between(1, 3) as usize,
-            new_sessions: *random.pick(&[Permille(0), Permille(300), Permille(1000)]),
-            late: *random.pick(&[Permille(20), Permille(200)]),
-            lost: Permille(80),
-            tries_max: 60,
-            brief: perhaps(random, &[100, 500]),
-            edits: Permille(300),
-            looks: true,
-        }
-    }
-}
-
-/// Zero in half of all runs, otherwise one of `choices`.
-fn perhaps(random: &mut Random, choices: &[u16]) -> Permille {
-    match random.happens(Permille(500)) {
-        true => Permille(*random.pick(choices)),
-        false => Permille(0),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

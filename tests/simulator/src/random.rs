@@ -74,6 +74,14 @@ impl Random {
     }
 }
 
+/// Zero in half of all runs, otherwise one of `choices`.
+pub(crate) fn perhaps(random: &mut Random, choices: &[u16]) -> Permille {
+    match random.happens(Permille(500)) {
+        true => Permille(*random.pick(choices)),
+        false => Permille(0),
+    }
+}
+
 fn splitmix(source: &mut u64) -> u64 {
     *source = source.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (*source ^ (*source >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -4,27 +4,24 @@
 //! ends, and steps the store worker when the world schedules it. The shard's external effects are collected in an
 //! [`Output`]; the world decides their routing and latency.
 
+mod clients;
+mod output;
+
 use core::time::Duration;
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use rondo_driver::clients::{ClientGreeting, ClientWork, Clients, ScriptCall};
-use rondo_driver::{DiskLook, ExpectedKey, LogDone, LogHousekeeper, LogTask, LogWriter, Outputs, ShardLog, ShardParts};
-use rondo_protocol::ClientRequest;
+use rondo_driver::clients::Clients;
+use rondo_driver::{DiskLook, LogDone, LogHousekeeper, LogTask, LogWriter, Outputs, ShardLog, ShardParts};
 use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::LinkAction;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
-use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::shard_core::ShardCore;
-use rondo_protocol::ticket::{Origin, Ticket};
-use rondo_protocol::topology::{DurableState, Topology};
-use rondo_protocol::watch::ChangesOutcome;
+use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
-use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{PeerHello, encode_envelope};
 use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::limits::STORE_QUEUE_MAX;
@@ -38,6 +35,8 @@ use crate::disk::{SimDisk, Work, poll};
 use crate::history::Key;
 use crate::outbox::PeerOutbox;
 use crate::store::SharedStore;
+
+pub use output::{LinkCommand, Output};
 
 /// The connection limit of a shard. It exceeds the number of clients.
 const CONNECTIONS_MAX: usize = 100;
@@ -88,57 +87,6 @@ impl<T> LogHalf<T> {
         (self.idle, self.work) = (Some(half), None);
         Some(done)
     }
-}
-
-/// A shard's command to a peer connection.
-#[derive(Debug)]
-pub enum LinkCommand {
-    /// Dials this address and sends the hello. The peer must prove the expected key.
-    Dial(Arc<str>, Box<PeerHello>, ExpectedKey),
-    Message {
-        link: Ticket,
-        /// The encoded message.
-        bytes: Bytes,
-        /// The decoded message, for the trace.
-        message: PeerMessage,
-        /// Whether the network may duplicate the message, to model a resend. Cores never resend a forwarded request,
-        /// because writes are not idempotent.
-        may_come_twice: bool,
-    },
-    /// Closes the sending side of this link gracefully.
-    Drain(Ticket),
-    Break(Ticket),
-}
-
-/// The external effects of one turn of a shard.
-#[derive(Debug, Default)]
-pub struct Output {
-    /// Commands for the links to other nodes, in order.
-    pub words: Vec<LinkCommand>,
-    /// Replies, to be routed to the shard of this node that has the connection.
-    pub replies: Vec<(Origin, DataReply, RequestTimings)>,
-    /// Answers to the `CHANGES` requests of watchers.
-    pub changes: Vec<(Origin, ChangesOutcome)>,
-    /// Requests from this shard's clients, to be routed to the shard of this node that owns the key.
-    pub requests: Vec<ClientRequest>,
-    /// Tasks for the interpreter of the node.
-    pub scripts: Vec<ScriptCall>,
-    /// Bytes to send to this shard's clients.
-    pub told: Vec<(Ticket, Bytes)>,
-    pub reads: Vec<(rondo_driver::ReadId, rondo_storage::PageRead)>,
-    /// Topology state, including promises, that the node must make durable.
-    pub keep: Option<Box<DurableState>>,
-    /// Topologies that the node must adopt.
-    pub adopted: Vec<Topology>,
-    /// Objects appended to the log and the memtable.
-    pub appended: Vec<(ObjectKey, EncodedObject)>,
-    pub shortcuts: Vec<rondo_driver::Shortcut>,
-    /// Deletes that were taken though the disk was full.
-    pub deletes_on_full: u64,
-    /// Turns that ended with replication messages held back.
-    pub sends_delayed: u64,
-    /// An error that no injected fault can explain.
-    pub broken: Option<String>,
 }
 
 impl SimShard {
@@ -258,74 +206,6 @@ impl SimShard {
     pub fn on_farewell(&mut self, now: Now, link: Ticket, output: &mut Output) {
         self.turn(now, output, |driver, now, _| driver.link_ended(now, link));
         self.turn(now, output, |driver, now, _| driver.link_closed(now, link));
-    }
-
-    /// Accepts a client that has sent `HELLO`. [`SimShard::go_on`] answers it.
-    pub fn open_client(&mut self, now: Now, greeting: &ClientGreeting) -> Ticket {
-        let hello = self.driver.server_hello(now, greeting.version);
-        self.clients.open(greeting, &hello, now.instant)
-    }
-
-    /// One turn for a client that has sent bytes or can continue.
-    pub fn serve_client(&mut self, now: Now, client: Ticket, bytes: &[u8], output: &mut Output) {
-        self.clients.receive(client, bytes, now.instant);
-        // A node postpones the gets that are not the first input of a turn.
-        let is_first = now.instant.0.count_ones().is_multiple_of(2);
-        if is_first || !self.clients.postpone(client, now.instant) {
-            self.process_client(now, client, output);
-        }
-        while let Some(client) = self.clients.next_postponed(now.instant, &self.driver) {
-            self.process_client(now, client, output);
-        }
-        self.go_on(now, output);
-    }
-
-    fn process_client(&mut self, now: Now, client: Ticket, output: &mut Output) {
-        while let Some(asked) = self.clients.next_request(client, now, &mut self.driver) {
-            match asked {
-                ClientWork::Request(request) => output.requests.push(request),
-                ClientWork::Topology { request_id } => {
-                    let topology = self.driver.topology();
-                    self.clients.send_topology(client, request_id, &topology, now.instant);
-                }
-                ClientWork::Script(call) => output.scripts.push(*call),
-                ClientWork::Changes(_) => unreachable!("watchers have no connection"),
-                ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) | ClientWork::Inquiry(_) => {
-                    unreachable!("no client here needs a database, a login or a list of clients")
-                }
-            }
-        }
-    }
-
-    /// Retries the refused requests of Redis clients, and continues the commands of clients that have disconnected.
-    pub fn tick_clients(&mut self, now: Now, output: &mut Output) {
-        output.requests.extend(self.clients.take_repeated(now.instant));
-        while let Some(client) = self.clients.next_postponed(now.instant, &self.driver) {
-            self.process_client(now, client, output);
-        }
-        self.go_on(now, output);
-    }
-
-    /// Delivers a reply to a client of this shard.
-    pub fn answer_client(
-        &mut self,
-        now: Now,
-        (origin, reply, timings): (Origin, DataReply, RequestTimings),
-        output: &mut Output,
-    ) {
-        self.clients.answer(origin, reply, timings, now.instant);
-        self.go_on(now, output);
-    }
-
-    /// Tells the idle clients that the node is stopping.
-    pub fn end_idle_clients(&mut self, now: Now, output: &mut Output) {
-        self.clients.end_idle(now.instant);
-        self.go_on(now, output);
-    }
-
-    /// The number of connections closed because a client sent malformed data or was too slow.
-    pub fn clients_ended(&self) -> u64 {
-        self.clients.counters().malformed + self.clients.counters().slow
     }
 
     /// The time until the store worker's next step. `None` if it waits for a request or for the end of its task.
