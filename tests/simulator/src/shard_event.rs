@@ -24,7 +24,7 @@ pub(crate) enum ShardEvent {
     /// The shard receives the view of this epoch.
     View(u64),
     /// The node's topology state has become durable.
-    Kept,
+    StateDurable,
     /// The state of another shard of the node.
     Part(ShardIndex, Box<NodeState>),
     /// A shard's use of the quotas, for the first shard.

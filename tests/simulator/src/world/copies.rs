@@ -43,17 +43,17 @@ impl World {
     }
 
     /// Gives a starting node's directory a new ID if it is a copy, with the newest topology that a member can tell it.
-    pub(super) fn recognise_copy(&mut self, seat: Seat, kept: DurableState) -> DurableState {
+    pub(super) fn recognise_copy(&mut self, seat: Seat, stored: DurableState) -> DurableState {
         if !core::mem::take(&mut self.nodes[seat.0].is_copy) {
-            return kept;
+            return stored;
         }
         let serving = self.nodes.iter().filter(|node| node.serving().is_some());
-        let known = serving.filter_map(|node| node.durable_state.as_ref()).chain([&kept]);
+        let known = serving.filter_map(|node| node.durable_state.as_ref()).chain([&stored]);
         let newest = known.map(|state| &state.topology).max_by_key(|topology| topology.epoch);
         // A node that is no member any more learns that as any other node does.
         let newest = newest.filter(|topology| topology.member(self.cluster.id(seat)).is_some());
-        let topology = newest.unwrap_or(&kept.topology).clone();
-        let state = DurableState::of_copy(kept, self.random.draw(), &seat.to_string(), topology);
+        let topology = newest.unwrap_or(&stored.topology).clone();
+        let state = DurableState::of_copy(stored, self.random.draw(), &seat.to_string(), topology);
         self.nodes[seat.0].disk = state.disk;
         state
     }

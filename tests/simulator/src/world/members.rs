@@ -118,10 +118,10 @@ impl World {
         let (quickest, slowest) = self.profile.disk.latency;
         let time = self.random.time(quickest, slowest);
         self.nodes[of.seat.0].keeping = Some(durable_state);
-        self.schedule.after(time, Occurrence::Shard(of, ShardEvent::Kept));
+        self.schedule.after(time, Occurrence::Shard(of, ShardEvent::StateDurable));
     }
 
-    pub(super) fn kept(&mut self, of: ShardLife) {
+    pub(super) fn on_state_durable(&mut self, of: ShardLife) {
         let node = &mut self.nodes[of.seat.0];
         if let Some(durable_state) = node.keeping.take() {
             node.durable_state = Some(durable_state);

@@ -78,7 +78,7 @@ impl World {
                 self.act(of, "reply", |shard, now, output| shard.answer_client(now, (origin, reply, timings), output));
             }
             ShardEvent::Redis(event) => self.serve_redis(of, event),
-            ShardEvent::Kept => self.kept(of),
+            ShardEvent::StateDurable => self.on_state_durable(of),
             ShardEvent::Told(from, told) => {
                 self.drive(of, "told", |driver, now, out| driver.on_topology(now, from, *told, out));
             }
