@@ -10,8 +10,8 @@ use rondo_client::Level;
 use rondo_command_line::host_and_port;
 use rondo_protocol::limits::{CONNECTION_IN_FLIGHT_MAX, REQUEST_TIMEOUT_MAX};
 
-use crate::pacing::Arrivals;
-use crate::slo::{Slo, parse_duration};
+use crate::results::slo::{Slo, parse_duration};
+use crate::workload::pacing::Arrivals;
 use crate::workload::{KeyChoice, Mix, ValueKind, ValueSizes, WorkloadFile};
 
 /// Generates load on a rondo cluster, measures it, and checks the objectives.

@@ -10,33 +10,16 @@
 extern crate rondo_time_limit;
 
 mod cli;
-mod connection;
-mod dialogue;
-mod find_peak;
+mod file_error;
 mod interrupt;
-mod keys;
-mod library;
 mod limits;
-mod measure;
-mod metrics;
-mod own_cost;
-mod pacing;
 mod plan;
 mod random;
 mod record;
-mod redis;
 mod report;
-mod routes;
-mod server_cpu;
-mod slo;
-mod sockets;
-mod steal;
-mod step;
-mod tally;
-mod threads;
-mod timeline;
-mod value;
-mod watch;
+mod results;
+mod run;
+mod transport;
 mod worker;
 mod workload;
 
@@ -46,10 +29,11 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::cli::{Cli, Command, CommonArguments, TimedArguments};
-use crate::find_peak::Peak;
-use crate::measure::measure;
+use crate::file_error::of_file;
 use crate::plan::Plan;
-use crate::step::Step;
+use crate::run::find_peak::{self, Peak};
+use crate::run::measure::measure;
+use crate::run::step::{self, Step};
 
 /// The exit status when the objectives were met.
 const MET: i32 = 0;
@@ -184,10 +168,6 @@ fn step(timed: &TimedArguments, factors: &[f64]) -> io::Result<bool> {
     });
     publish(&timed.common, &text, document)?;
     Ok(peak.is_some())
-}
-
-fn of_file(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// Prints the table and writes the JSON result. With `--json -`, the JSON goes to stdout and the table to stderr.

@@ -11,10 +11,10 @@ use rondo_command_line::login_of_environment;
 use rondo_protocol::wire::request::{QuorumKind, RequestOptions};
 
 use crate::cli::{CommonArguments, RunArguments, TimedArguments, ValueArguments};
-use crate::keys::Keys;
-use crate::of_file;
+use crate::file_error::of_file;
 use crate::random;
 use crate::record::Record;
+use crate::workload::keys::Keys;
 use crate::workload::{KeyDistribution, WorkloadFile};
 
 /// The parameters of one load test, shared by all threads.

@@ -12,7 +12,7 @@ use std::path::Path;
 use ahash::AHashMap;
 
 use crate::limits::CONCURRENT_WITHIN;
-use crate::value::{Stamp, Wrong};
+use crate::workload::value::{Stamp, Wrong};
 
 const TITLE: &str = "rondo-loadgen record 1";
 

@@ -6,15 +6,15 @@ mod json;
 use comfy_table::Table;
 use core::time::Duration;
 
-use crate::keys;
 use crate::limits::{BAD_KEYS_SHOWN, LOW_STEAL_PERCENT, STAMP_BYTES};
-use crate::measure::Measured;
 use crate::plan::{Plan, Work};
-use crate::tally::{Kind, MISSES, Tally};
-use crate::timeline::{Second, Timeline};
-use crate::value::Wrong;
-use crate::watch::Result;
+use crate::results::tally::{Kind, MISSES, Tally};
+use crate::results::timeline::{Second, Timeline};
+use crate::run::measure::Measured;
+use crate::run::watch::Result;
 use crate::workload::ValueKind;
+use crate::workload::keys;
+use crate::workload::value::Wrong;
 pub(crate) use json::{add_circumstances, as_json};
 
 /// The reported latency percentiles.

@@ -1,7 +1,10 @@
-//! Describes a workload: its keys, its value sizes and its mix of operations.
+//! Describes a workload: its keys, its values, its mix of operations and its send times.
 
 mod file;
 mod key_choice;
+pub(crate) mod keys;
+pub(crate) mod pacing;
+pub(crate) mod value;
 mod value_sizes;
 mod ycsb;
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use rondo_command_line::read_text_file;
 use serde_json::Value;
 
+use crate::file_error::of_file;
 use crate::limits::RESULT_BYTES_MAX;
-use crate::of_file;
 
 /// The page template. `RUNS` is the placeholder for the results.
 const PAGE: &str = include_str!("page.html");

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::{PERCENTILES, cpu_per_operation, title};
-use crate::measure::Measured;
-use crate::tally::{Kind, Tally};
-use crate::timeline::KindSummary;
+use crate::results::tally::{Kind, Tally};
+use crate::results::timeline::KindSummary;
+use crate::run::measure::Measured;
 
 /// Converts a result to JSON. Latencies and CPU times are in microseconds.
 pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {

@@ -9,8 +9,8 @@ use rondo_client::session::{Answer, Completed};
 use rondo_client::{Context, Error, Options, Outcome};
 
 use super::{Operation, Worker};
-use crate::keys;
-use crate::value::value_of;
+use crate::workload::keys;
+use crate::workload::value::value_of;
 
 /// One call of the client library.
 #[derive(Debug)]

@@ -10,12 +10,12 @@ use rondo_client::session::{Answer, Completed};
 use rondo_client::{Changed, Error, Outcome};
 
 use super::{Operation, Worker};
-use crate::dialogue::Found;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::plan::Work;
 use crate::record::append_line;
-use crate::tally::{Kind, Tally};
-use crate::value::{Stamp, Wrong, read_value};
+use crate::results::tally::{Kind, Tally};
+use crate::transport::dialogue::Found;
+use crate::workload::value::{Stamp, Wrong, read_value};
 
 /// The retry policy of the load generator. The number of attempts is unlimited, so only the operation's deadline ends
 /// the retries.

@@ -31,13 +31,13 @@ use rondo_client::{Error, Routing};
 use rondo_protocol::now::Instant;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
-use crate::dialogue::Dialogue;
 use crate::limits::{ANSWERS_AFTER_INTERRUPT, OUT_BYTES_MAX, TICK, TOGETHER_MAX};
-use crate::pacing::Pacing;
 use crate::plan::{Plan, Work};
-use crate::routes::Routes;
-use crate::tally::{Kind, Tally};
-use crate::value::Stamp;
+use crate::results::tally::{Kind, Tally};
+use crate::transport::dialogue::Dialogue;
+use crate::transport::routes::Routes;
+use crate::workload::pacing::Pacing;
+use crate::workload::value::Stamp;
 pub(crate) use calls::Call;
 use ending::connection_lost;
 use source::OperationSource;

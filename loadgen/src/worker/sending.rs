@@ -6,11 +6,11 @@ use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 
 use super::{Lane, Operation, Worker};
-use crate::dialogue::Dialogue;
-use crate::keys;
 use crate::limits::BACKOFF_FIRST;
-use crate::tally::Kind;
-use crate::value::value_of;
+use crate::results::tally::Kind;
+use crate::transport::dialogue::Dialogue;
+use crate::workload::keys;
+use crate::workload::value::value_of;
 
 const ANSWER_GRACE_NANOS: u64 = ANSWER_GRACE.as_nanos() as u64;
 

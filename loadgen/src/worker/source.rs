@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::plan::{Plan, Work};
-use crate::tally::Kind;
+use crate::results::tally::Kind;
 
 #[derive(Debug)]
 pub(super) struct OperationSource {

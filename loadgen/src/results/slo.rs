@@ -7,7 +7,7 @@ use core::str::FromStr;
 use core::time::Duration;
 
 use crate::limits::DURATION_MAX;
-use crate::tally::{Kind, Tally};
+use crate::results::tally::{Kind, Tally};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Slo {

@@ -7,7 +7,7 @@ use core::time::Duration;
 use serde::Serialize;
 
 use crate::limits::{LOW_STEAL_PERCENT, WHOLE_SECOND_MIN};
-use crate::tally::{Kind, Tally};
+use crate::results::tally::{Kind, Tally};
 
 #[derive(Debug)]
 pub(crate) struct Timeline {

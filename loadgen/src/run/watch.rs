@@ -11,14 +11,14 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::interrupt;
 use crate::limits::{READY_WITHIN, SIGNAL_TICK, SILENCE_MAX};
-use crate::metrics::LoadMetrics;
-use crate::own_cost::OwnCost;
 use crate::plan::{Plan, Work};
-use crate::server_cpu;
-use crate::steal;
-use crate::tally::{MISSES, Tally};
-use crate::threads::{Recent, Report, Threads};
-use crate::timeline::{Sample, Second, Timeline};
+use crate::results::metrics::LoadMetrics;
+use crate::results::own_cost::OwnCost;
+use crate::results::server_cpu;
+use crate::results::steal;
+use crate::results::tally::{MISSES, Tally};
+use crate::results::timeline::{Sample, Second, Timeline};
+use crate::run::threads::{Recent, Report, Threads};
 
 /// The combined result of all threads.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use rondo_client::{Context, Error, Get, Outcome, Receipt, Refusal, Written};
 use rondo_protocol::limits::VALUE_BYTES_MAX;
 use rondo_protocol::wire::request::DataRequest;
 
-use crate::dialogue::Found;
-use crate::keys;
 use crate::limits::REDIS_LINE_BYTES_MAX;
+use crate::transport::dialogue::Found;
+use crate::workload::keys;
 
 /// The protocol state of one connection. `T` is a tag that is returned with each reply.
 #[derive(Debug)]

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::limits::{START_TICK, TICK};
 use crate::plan::Plan;
-use crate::threads::{EventLoop, nanos_since};
+use crate::run::threads::{EventLoop, nanos_since};
 use crate::worker::{Call, Worker};
 
 pub(crate) struct LibraryLoop {

@@ -12,7 +12,7 @@ use rondo_protocol::wire::FoundValue;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 
 use crate::limits::CONNECT_TIMEOUT;
-use crate::redis::RedisSession;
+use crate::transport::redis::RedisSession;
 
 /// The protocol state of one connection. `T` is a tag that is returned with each reply.
 #[derive(Debug)]

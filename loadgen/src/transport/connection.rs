@@ -23,8 +23,8 @@ use rustix::fd::{AsFd, OwnedFd};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
-use crate::dialogue::Dialogue;
 use crate::limits::{CONNECT_TIMEOUT, READ_BYTES, RECONNECT_AFTER};
+use crate::transport::dialogue::Dialogue;
 use crate::worker::Operation;
 
 #[derive(Debug)]

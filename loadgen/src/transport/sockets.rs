@@ -13,10 +13,10 @@ use rondo_protocol::now;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::fd::OwnedFd;
 
-use crate::connection::{Connection, Input, greet};
 use crate::limits::{EVENTS_MAX, START_TICK, TICK};
 use crate::plan::Plan;
-use crate::threads::{EventLoop, nanos_since};
+use crate::run::threads::{EventLoop, nanos_since};
+use crate::transport::connection::{Connection, Input, greet};
 use crate::worker::Worker;
 
 #[derive(Debug)]

@@ -13,17 +13,17 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use core_affinity::CoreId;
 use rondo_client::Routing;
 
-use crate::library::LibraryLoop;
 use crate::limits::REPORTS_MAX;
-use crate::own_cost::{OwnCost, ThreadClock};
 use crate::plan::Plan;
-use crate::sockets::SocketLoop;
-use crate::tally::Tally;
+use crate::results::own_cost::{OwnCost, ThreadClock};
+use crate::results::tally::Tally;
+use crate::transport::library::LibraryLoop;
+use crate::transport::sockets::SocketLoop;
 use crate::worker::Worker;
 
 const SECOND_NANOS: u64 = 1_000_000_000;
 
-/// A message from a worker thread to the main thread, where [`Watch`](crate::watch::Watch) collects the results.
+/// A message from a worker thread to the main thread, where [`Watch`](crate::run::watch::Watch) collects the results.
 #[derive(Debug)]
 pub(crate) enum Report {
     /// The thread has opened its first connection and is ready to start the run.

@@ -12,17 +12,17 @@ use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::TopologyReply;
 
 use crate::cli::CommonArguments;
-use crate::dialogue::try_redis;
+use crate::file_error::of_file;
 use crate::interrupt;
 use crate::limits::STAMP_BYTES;
-use crate::metrics;
-use crate::of_file;
 use crate::plan::{Plan, Work};
 use crate::record;
-use crate::server_cpu;
-use crate::slo::{Slo, Verdict};
-use crate::threads::Threads;
-use crate::watch::{Result, Watch};
+use crate::results::metrics;
+use crate::results::server_cpu;
+use crate::results::slo::{Slo, Verdict};
+use crate::run::threads::Threads;
+use crate::run::watch::{Result, Watch};
+use crate::transport::dialogue::try_redis;
 
 /// A finished run: its plan, its result, and the verdicts on its objectives.
 #[derive(Debug)]

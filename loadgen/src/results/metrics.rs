@@ -1,7 +1,7 @@
 //! Serves the metrics of a running measurement to Prometheus (`--metrics-listen`).
 //!
-//! Each worker thread keeps its own counters. Once a second, the main thread ([`Watch`](crate::watch::Watch)) publishes
-//! their sum here, so no request waits for the exporter.
+//! Each worker thread keeps its own counters. Once a second, the main thread ([`Watch`](crate::run::watch::Watch))
+//! publishes their sum here, so no request waits for the exporter.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,8 +11,8 @@ use metrics::{Counter, Gauge, Histogram, NoopRecorder, Unit};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::limits::METRICS_UPKEEP;
-use crate::tally::{Kind, Tally};
-use crate::timeline::Second;
+use crate::results::tally::{Kind, Tally};
+use crate::results::timeline::Second;
 
 /// Upper bounds of the latency histogram buckets, in seconds. They match the server's buckets, with extra ones at the
 /// top for outages.

@@ -7,11 +7,11 @@
 use comfy_table::Table;
 use serde::Serialize;
 
-use crate::find_peak::{self, Trial};
 use crate::limits::GOOD_SHARE_MIN;
-use crate::measure::Measured;
 use crate::report;
-use crate::watch::Result;
+use crate::run::find_peak::{self, Trial};
+use crate::run::measure::Measured;
+use crate::run::watch::Result;
 
 /// The result at one offered rate.
 #[derive(Clone, Debug, Serialize)]

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::interrupt;
 use crate::limits::{PEAK_PRECISION, SENT_SHARE_MIN, TRIALS_MAX};
-use crate::measure::Measured;
+use crate::run::measure::Measured;
 
 /// The result of running at one rate.
 #[derive(Clone, Debug, Serialize)]

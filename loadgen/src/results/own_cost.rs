@@ -9,7 +9,7 @@ use core::ops::AddAssign;
 use core::time::Duration;
 
 use crate::limits::{BUSY_SHARE_MAX, LAG_SHARE_MAX};
-use crate::tally::Tally;
+use crate::results::tally::Tally;
 
 /// The load generator's own CPU use during the measurement period, for one thread or for all threads together.
 #[derive(Clone, Copy, Default, Debug)]
@@ -111,7 +111,7 @@ impl OwnCost {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tally::Kind;
+    use crate::results::tally::Kind;
     use rondo_test_common::skip;
 
     fn cost(cpu_millis: u64, waited_millis: u64) -> OwnCost {

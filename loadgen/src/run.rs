@@ -1,0 +1,7 @@
+//! Runs loads: one measurement on worker threads, or a series of measurements at different rates.
+
+pub(crate) mod find_peak;
+pub(crate) mod measure;
+pub(crate) mod step;
+pub(crate) mod threads;
+pub(crate) mod watch;
