@@ -158,8 +158,8 @@ fn cut_unfinished_line(file: &mut File) -> io::Result<()> {
     file.seek(SeekFrom::Start(from))?;
     let mut tail = Vec::new();
     file.read_to_end(&mut tail)?;
-    let kept = tail.iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
-    file.set_len(from + kept as u64)
+    let whole_line_bytes = tail.iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
+    file.set_len(from + whole_line_bytes as u64)
 }
 
 /// Appends one line for the write log to `out`. It starts with `A` for an acknowledged write, or `U` for one whose

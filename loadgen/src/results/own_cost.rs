@@ -50,8 +50,8 @@ impl ThreadClock {
 
     /// The fraction of the time since the last call in which the thread was running or runnable, from 0 to 1.
     pub(crate) fn busy_share_since_last(&mut self, now: u64) -> f64 {
-        let present = (now, account());
-        cost_between(core::mem::replace(&mut self.last, present), present).busy_share
+        let current = (now, account());
+        cost_between(core::mem::replace(&mut self.last, current), current).busy_share
     }
 
     /// Returns the thread's CPU use during the measurement period `window`. If that period is not over, it is cut off

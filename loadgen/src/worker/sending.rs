@@ -32,7 +32,7 @@ impl Worker {
         let is_writing = self.is_writing(&operation);
         let options = self.plan.options(is_writing);
         let is_sent = if is_writing {
-            let request = self.write_request(&operation, keys::kept(&routed), options);
+            let request = self.write_request(&operation, keys::to_object_key(&routed), options);
             self.offer(operation, request.key().token(), preferred, |dialogue, operation, out| {
                 dialogue.request(&request, until_clock, operation, out)
             })

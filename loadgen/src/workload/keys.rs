@@ -48,7 +48,7 @@ impl Keys {
 }
 
 /// Copies the output of [`Keys::write`] into an owned key.
-pub(crate) fn kept(routed: &[u8]) -> ObjectKey {
+pub(crate) fn to_object_key(routed: &[u8]) -> ObjectKey {
     ObjectKey::from_routed(Bytes::copy_from_slice(routed)).expect("the longest key was tried at the start")
 }
 
@@ -75,7 +75,7 @@ mod tests {
         let mut routed = Vec::new();
         for index in [0, 7, 100, 999_999_999_999, 1_000_000_000_000, u64::MAX, 10] {
             keys.write(index, &mut routed);
-            assert_eq!(Some(kept(&routed)), ObjectKey::new(b"users", name("key-", index).as_bytes()));
+            assert_eq!(Some(to_object_key(&routed)), ObjectKey::new(b"users", name("key-", index).as_bytes()));
         }
         assert_eq!(name("key-", 7), "key-000000000007");
     }
