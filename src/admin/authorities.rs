@@ -4,7 +4,8 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::{Admin, refusal};
+use super::context::Admin;
+use super::refusals::refusal;
 use crate::http_server::pem_of_all;
 
 /// Handles `GET /admin/ca`: returns the cluster's CA certificates in PEM format.

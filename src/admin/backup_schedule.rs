@@ -8,7 +8,9 @@ use rondo_shards::Node;
 use serde_json::{Value, json};
 
 use super::cluster::decide;
-use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport, ScheduleSettings};
 use crate::backups::schedule::as_of;
 use crate::backups::{BackupRecord, Location, last_backup};

@@ -8,7 +8,8 @@ use axum::response::Response;
 use rondo_client::Client;
 use rondo_protocol::ring::ObjectKey;
 
-use super::{Admin, Refusal, refusal, silent};
+use super::context::Admin;
+use super::refusals::{Refusal, refusal, silent};
 use crate::admin_api::keys::{KEYS, VALUES};
 use crate::page::{Query, get_values, key_values, list_keys};
 

@@ -19,9 +19,11 @@ use rondo_shards::{Node, NodeStatus, PeerStatus};
 use serde_json::json;
 
 use super::compression::CompressionChange;
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, conflict, refusal, silent};
 use super::replicas::Answering;
 use super::status::sweeps;
-use super::{Admin, Order, Refusal, conflict, refusal, silent};
 use crate::admin_api::cluster::{
     ABORT, ADVISE, CLUSTER, ClusterMember, ClusterOrder, ClusterReport, CommittedChange, FaultTolerance, MovePlan,
     REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, ReplaceOrder, SET_RACK,

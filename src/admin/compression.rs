@@ -5,7 +5,7 @@ use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::Node;
 
 use super::cluster::{check_versions, decide};
-use super::{Refusal, refusal};
+use super::refusals::{Refusal, refusal};
 use crate::config::keyspaces::parse_compression;
 
 /// A change of compression that all members can follow.

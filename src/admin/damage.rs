@@ -10,7 +10,9 @@ use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::VNode;
 use rondo_shards::{Node, NodeStatus, RepairView};
 
-use super::{Admin, Order, Refusal, conflict, silent};
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, conflict, silent};
 use crate::admin_api::damage::{
     ACCEPT_LOSS, AcceptOrder, AcceptedLoss, AwaitedReplica, DAMAGE, DamageReport, UncertainRange, VNodeInRepair,
 };

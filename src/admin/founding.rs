@@ -8,7 +8,9 @@ use axum::response::Response;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_shards::StartStep;
 
-use super::{Admin, Refusal, conflict, health, refusal};
+use super::context::Admin;
+use super::health;
+use super::refusals::{Refusal, conflict, refusal};
 use crate::admin_api::cluster::{FoundedCluster, INIT};
 use crate::supervisor::LifecycleStage;
 

@@ -1,6 +1,6 @@
 //! Admission of requests to the admin port: host names, origins, logins, rights, and the limit of concurrent requests.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
@@ -9,13 +9,14 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use rondo_protocol::access::{GuardedAction, LoginError};
 use rondo_protocol::wire::quota::QuotaRefusal;
-use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::context::Admin;
+use super::order::UnderstoodOrder;
+use super::refusals::refusal;
 use super::rights::{Needed, needed, option_of};
-use super::{Admin, refusal};
 use crate::admin_api::insight::FIND_BIG_KEYS;
 use crate::admin_api::jobs::{BACKUP, CANCEL_JOB, REPAIR, SCRUB};
 use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, log_command, status_of};
@@ -35,18 +36,6 @@ pub(super) struct RouteGuard {
 pub(super) struct Guard {
     entrance: Arc<HttpEntrance>,
     places: Arc<Semaphore>,
-}
-
-/// A cell in which a request's handler stores the admin command that it has parsed, as JSON for the audit log. The cell
-/// is passed in the request's extensions.
-#[derive(Clone, Default, Debug)]
-pub(super) struct UnderstoodOrder(Arc<OnceLock<String>>);
-
-impl UnderstoodOrder {
-    /// A request has only one command, so the cell is empty.
-    pub(super) fn set(&self, order: &impl Serialize) {
-        drop(serde_json::to_string(order).map(|text| self.0.set(text)));
-    }
 }
 
 impl Guard {
@@ -125,7 +114,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     // The command has a task of its own, so that it gets on record even if its sender disconnects.
     let command = tokio::spawn(async move {
         let answer = next.run(Request::from_parts(head, Body::from(body))).await;
-        let (order, status) = (order.0.get().map(String::as_str), answer.status());
+        let (order, status) = (order.get(), answer.status());
         log_command(&caller, (&method, route), order, status);
         if let Some(command) = change_of(route, order, status) {
             let record = move || {

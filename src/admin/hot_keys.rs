@@ -7,7 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use rondo_protocol::hot_keys::{HotKey, WINDOW};
 use rondo_shards::Node;
 
-use super::{Admin, Refusal, silent};
+use super::context::Admin;
+use super::refusals::{Refusal, silent};
 use crate::admin_api::keys::{HOT_KEYS, HotKeyRate, HotKeysReport};
 use crate::insight::rounded;
 

@@ -7,7 +7,9 @@ use axum::response::Response;
 use rondo_protocol::access::GuardedAction;
 use rondo_shards::{Node, SECONDS_KEPT};
 
-use super::{Admin, Order, Refusal, refusal};
+use super::context::Admin;
+use super::order::{Order, UnderstoodOrder};
+use super::refusals::{Refusal, refusal};
 use crate::admin_api::insight::{
     BIG_KEYS, CLIENTS, CLOSE_CLIENT, CLUSTER_HOT_KEYS, COMMANDS, ConnectionId, LOAD, OBJECTIVE_MICROS, RELOAD, SLOW,
     SlowQuery,
@@ -88,10 +90,7 @@ pub(super) async fn commands(State(admin): State<Admin>) -> Response {
     admin.ask_insight(|it, node| COMMANDS.respond(&insight::commands::report(it, node))).await
 }
 
-pub(super) async fn reload(
-    State(admin): State<Admin>,
-    Extension(understood): Extension<super::UnderstoodOrder>,
-) -> Response {
+pub(super) async fn reload(State(admin): State<Admin>, Extension(understood): Extension<UnderstoodOrder>) -> Response {
     let reload = move |it: &Insight, node: &Node| {
         let report = it.reload_all(node);
         let changed: std::collections::BTreeSet<&String> = report.nodes.iter().flat_map(|node| &node.changed).collect();

@@ -4,7 +4,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use super::{Admin, Order, Refusal, refusal};
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, refusal};
 use crate::admin_api::Route;
 use crate::admin_api::jobs::{
     AcceptedJob, BACKUP, BackupOrder, CANCEL_JOB, JOBS, REPAIR, RepairOrder, SCRUB, ScrubOrder,

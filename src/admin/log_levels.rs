@@ -4,7 +4,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use super::{Admin, Order, Refusal, refusal};
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, refusal};
 use crate::admin_api::log_levels::{CurrentLevels, LOG_LEVELS, LevelsOrder, SET_LOG_LEVELS};
 use crate::logging;
 

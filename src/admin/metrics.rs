@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 
-use super::Admin;
+use super::context::Admin;
 use crate::metrics::{Format, Scrape};
 
 /// Handles `GET /metrics`: returns the node's metrics in the Prometheus or OpenMetrics text format.

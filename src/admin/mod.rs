@@ -10,6 +10,7 @@ mod backup_schedule;
 mod browse;
 mod cluster;
 mod compression;
+mod context;
 mod damage;
 mod founding;
 mod guard;
@@ -19,7 +20,9 @@ mod insight;
 mod jobs;
 mod log_levels;
 mod metrics;
+mod order;
 mod quotas;
+pub(crate) mod refusals;
 mod replicas;
 mod restore;
 mod rights;
@@ -28,24 +31,19 @@ mod socket;
 pub(crate) mod status;
 mod users;
 
-use std::fmt::Display;
 use std::io;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
 
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{FromRequest, Request, State};
+use axum::Router;
+use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::middleware::from_fn_with_state;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
-use axum::{Json, Router};
-use rondo_shards::Node;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::admin_api::backups::{RESTORE, SCHEDULE};
 use crate::admin_api::cluster::{CLUSTER, INIT};
@@ -59,41 +57,21 @@ use crate::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
 use crate::admin_api::ring::RING;
 use crate::admin_api::status::STATUS;
 use crate::admin_api::users::{CA, USERS};
-use crate::api::{Clients, RestTotals};
+use crate::api::RestTotals;
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits};
 use crate::insight::Insight;
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
-use crate::limits::{
-    ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL,
-};
+use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_STREAMS_MAX, ADMIN_WINDOW_BYTES};
 use crate::logging::LogLevels;
-use crate::page::{Memory, Query, look_up, page};
-use crate::supervisor::{Lifecycle, LifecycleStage};
-use guard::{Guard, RouteGuard, UnderstoodOrder};
+use crate::page::{Query, look_up, page};
+use crate::supervisor::Lifecycle;
+use context::Admin;
+use guard::{Guard, RouteGuard};
 pub(crate) use health::{is_ready, reason_of, summary};
+use refusals::Refusal;
 pub(crate) use replicas::MissingReplicas;
 pub(crate) use socket::AdminSocket;
-
-/// The state that the handlers share.
-#[derive(Clone)]
-struct Admin {
-    lifecycle: Arc<Lifecycle>,
-    jobs: Arc<Jobs>,
-    log_levels: LogLevels,
-    rest: Arc<RestTotals>,
-    keys: Arc<KeyWatch>,
-    entrance: Arc<HttpEntrance>,
-    /// The number of connections closed to admit new ones.
-    evicted: Arc<AtomicU64>,
-    memory: Arc<Mutex<Memory>>,
-    insight: Arc<Insight>,
-    /// The database clients through which the web UI's key browser reads from this node.
-    clients: Arc<Clients>,
-    values_turn: Arc<tokio::sync::Mutex<()>>,
-    /// The approximate time at which the process started.
-    started: SystemTime,
-}
 
 const LIMITS: ListenerLimits = ListenerLimits {
     pending_connections: ADMIN_PENDING,
@@ -220,101 +198,4 @@ async fn overview(State(admin): State<Admin>) -> Response {
 async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {
     let Query { keyspace, key, .. } = Query::parse(&uri, &["key"])?;
     Ok(admin.ask_shards(move |node| look_up(node, &keyspace, &key).map(|found| KEY.respond(&found))).await)
-}
-
-/// The error response to a refused admin request: an HTTP status, and the reason as one line of text.
-pub(crate) type Refusal = (StatusCode, String);
-
-pub(crate) fn refusal(status: StatusCode, why: impl Display) -> Refusal {
-    (status, format!("{why}\n"))
-}
-
-/// Builds a 409 Conflict response, for a request that contradicts the state of the node or of the cluster.
-fn conflict(why: impl Display) -> Refusal {
-    refusal(StatusCode::CONFLICT, why)
-}
-
-/// Returns the 503 response for a request that a shard has not answered in time.
-pub(crate) fn silent() -> Refusal {
-    refusal(StatusCode::SERVICE_UNAVAILABLE, "a shard is not responding; try again")
-}
-
-/// Extracts an admin command from the JSON body of a POST request. An invalid body is answered with 400 and the reason.
-struct Order<T>(T);
-
-impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T> {
-    type Rejection = Refusal;
-
-    async fn from_request(request: Request, state: &S) -> Result<Order<T>, Self::Rejection> {
-        let understood = request.extensions().get::<UnderstoodOrder>().cloned();
-        let bad = |error: JsonRejection| refusal(StatusCode::BAD_REQUEST, error.body_text());
-        let Json(order) = Json::<T>::from_request(request, state).await.map_err(bad)?;
-        understood.inspect(|understood| understood.set(&order));
-        Ok(Order(order))
-    }
-}
-
-impl Admin {
-    /// Creates handler state for tests, without a running node.
-    #[cfg(test)]
-    fn for_tests(entrance: &Arc<HttpEntrance>) -> Admin {
-        let lifecycle = Arc::new(Lifecycle::starting());
-        let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
-        Admin {
-            insight: Arc::new(Insight::new(Arc::clone(&jobs), Arc::default(), None)),
-            jobs,
-            lifecycle,
-            log_levels: crate::logging::start("off", crate::logging::LogFormat::Text),
-            rest: Arc::default(),
-            keys: Arc::default(),
-            entrance: Arc::clone(entrance),
-            evicted: Arc::default(),
-            memory: Arc::default(),
-            clients: Arc::default(),
-            values_turn: Arc::default(),
-            started: SystemTime::now(),
-        }
-    }
-
-    /// Samples the node's status every [`HISTORY_INTERVAL`], for the history that `/overview` returns.
-    async fn remember(self) {
-        let mut turns = tokio::time::interval(HISTORY_INTERVAL);
-        turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            turns.tick().await;
-            let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-            self.lifecycle.with_node(|node| memory.look(&node.status(), &self.jobs));
-            self.insight.set_history(memory.load_history());
-            self.entrance.log_suppressed_refusals();
-        }
-    }
-
-    /// Calls `answer` with the running node to build the response. If the node is not running, responds with 503 and
-    /// the reason.
-    fn ask_node<T: IntoResponse>(&self, answer: impl FnOnce(&Node) -> T) -> Response {
-        self.lifecycle.look(|stage| match stage {
-            LifecycleStage::Serving(node) => answer(node).into_response(),
-            LifecycleStage::Starting(_) | LifecycleStage::Stopped => health::readiness(stage).into_response(),
-        })
-    }
-
-    /// Calls `answer` with the running node to build the response, for handlers that block while they wait for shards.
-    /// `answer` runs on a separate thread, so that health probes and metrics scrapes are not delayed.
-    ///
-    /// The call is postponed until the shards have recovered. A script can therefore send commands right after it
-    /// creates a cluster or restarts a node.
-    async fn ask_shards<T: IntoResponse>(self, answer: impl FnOnce(&Node) -> T + Send + 'static) -> Response {
-        self.lifecycle.recovered().await;
-        let answered = tokio::task::spawn_blocking(move || self.ask_node(answer)).await;
-        answered.unwrap_or_else(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response())
-    }
-
-    /// Like [`Admin::ask_shards`], for handlers that ask the other members.
-    async fn ask_insight<T: IntoResponse>(
-        self,
-        answer: impl FnOnce(&Insight, &Node) -> T + Send + 'static,
-    ) -> Response {
-        let insight = Arc::clone(&self.insight);
-        self.ask_shards(move |node| answer(&insight, node)).await
-    }
 }

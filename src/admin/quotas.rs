@@ -7,7 +7,9 @@ use rondo_protocol::topology::{KeyspaceQuota, QuotaChange, TopologyChange, UserQ
 use rondo_shards::Node;
 
 use super::cluster::{check_versions, decide};
-use super::{Admin, Order, Refusal, conflict, silent};
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, conflict, silent};
 use crate::admin_api::quotas::{
     KeyspaceQuotaOrder, ListedKeyspaceQuota, ListedUserQuota, QUOTAS, QuotaList, UserQuotaOrder,
 };

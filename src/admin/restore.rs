@@ -15,8 +15,10 @@ use rondo_shards::{Node, is_authority};
 
 use super::cluster::decide;
 use super::compression::CompressionChange;
+use super::context::Admin;
+use super::order::Order;
 use super::quotas::set_quota;
-use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::config::keyspaces::is_keyspace_name;
 

@@ -103,8 +103,9 @@ mod tests {
     use hyper_util::service::TowerToHyperService;
     use rondo_protocol::access::{Access, Rights};
 
+    use crate::admin::context::Admin;
     use crate::admin::guard::Guard;
-    use crate::admin::{Admin, router, routes};
+    use crate::admin::{router, routes};
     use crate::http_server::Arrival;
     use crate::http_server::entrance_tests::{LOCAL, basic, closed, entrance, network};
 

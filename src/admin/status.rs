@@ -9,7 +9,7 @@ use rondo_shards::{
 };
 use rondo_storage::{cluster_key_is_beside, unencrypted_bytes};
 
-use super::Admin;
+use super::context::Admin;
 use super::health::{reason_of, summary};
 use super::replicas::MissingReplicas;
 use crate::admin_api::status::{

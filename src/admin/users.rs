@@ -9,7 +9,9 @@ use rondo_protocol::topology::{Topology, TopologyChange};
 use rondo_shards::{Node, NodeStatus, new_authority};
 
 use super::cluster::decide;
-use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use super::context::Admin;
+use super::order::Order;
+use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::json_of;
 use crate::admin_api::users::{
     AnonymousCount, CREATE_USER, ChangedAuthorities, ChangedUser, CreatedUser, ListedUser, NeededConfirmation,

@@ -11,8 +11,7 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::wire::hello::REST_CLIENT_NAME;
 use tokio::sync::OnceCell;
 
-use super::principal_of;
-use crate::http_server::{HttpEntrance, credentials, pem_of_all};
+use crate::http_server::{Caller, HttpEntrance, credentials, pem_of_all};
 use crate::limits::REST_CLIENTS_MAX;
 use crate::supervisor::Lifecycle;
 
@@ -82,6 +81,11 @@ impl Clients {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.clients.iter().find(|known| known.principal == principal)?.client.get().map(Client::routing)
     }
+}
+
+/// Returns the identity of the user who sent this request. The request must already be authenticated.
+pub(super) fn principal_of(head: &Parts) -> Principal {
+    head.extensions.get::<Caller>().and_then(|caller| caller.principal).unwrap_or_default()
 }
 
 /// Connects to the node of this process.

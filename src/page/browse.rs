@@ -12,7 +12,7 @@ use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::peer::FetchAnswer;
 
 use super::Query;
-use crate::admin::{Refusal, refusal};
+use crate::admin::refusals::{Refusal, refusal};
 use crate::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, text_or_base64};
 use crate::cli::text::unix_millis_of;
 use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};

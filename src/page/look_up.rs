@@ -16,7 +16,7 @@ use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::FetchAnswer;
 use rondo_shards::Node;
 
-use crate::admin::{Refusal, refusal, silent};
+use crate::admin::refusals::{Refusal, refusal, silent};
 use crate::admin_api::keys::{KeyLocation, KeyReplica, KeyVersion, text_or_base64};
 use crate::metrics::refusal_word;
 

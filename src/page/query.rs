@@ -3,7 +3,7 @@
 use axum::http::{StatusCode, Uri};
 use rondo_protocol::key_list::KeyCursor;
 
-use crate::admin::{Refusal, refusal};
+use crate::admin::refusals::{Refusal, refusal};
 use crate::api::query_decode;
 
 #[derive(PartialEq, Eq, Debug)]

@@ -8,7 +8,7 @@ use rondo_protocol::topology::{Goal, Member, Topology, TopologyChange};
 use rondo_shards::NodeStatus;
 
 use super::moves::{balanced, move_plan};
-use crate::admin::{Refusal, conflict, silent};
+use crate::admin::refusals::{Refusal, conflict, silent};
 use crate::admin_api::cluster::{Advice, AdviceReport, MemberTrend, NewNodeEstimate};
 use crate::admin_api::insight::Unanswered;
 

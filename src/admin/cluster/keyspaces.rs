@@ -8,7 +8,7 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, QuorumKind};
 use serde_json::Map;
 
-use crate::admin::{Refusal, refusal};
+use crate::admin::refusals::{Refusal, refusal};
 use crate::admin_api::keyspaces::{KeyspaceOrder, KeyspaceSettings};
 use crate::cli::text::ttl_word;
 use crate::config::keyspaces::{

@@ -7,8 +7,8 @@ use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 
+use crate::admin::refusals::{Refusal, conflict};
 use crate::admin::replicas::Answering;
-use crate::admin::{Refusal, conflict};
 use crate::admin_api::cluster::{FaultTolerance, MemberShares, MovePlan, PlannedMove};
 use crate::quorums::{can_lose, refused_default};
 

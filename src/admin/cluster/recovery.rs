@@ -7,7 +7,7 @@ use rondo_protocol::topology::{Availability, Topology, TopologyChange, Voters};
 use rondo_shards::{NodeStatus, PeerStatus};
 
 use super::{has_other_disk, place_of};
-use crate::admin::{Refusal, conflict};
+use crate::admin::refusals::{Refusal, conflict};
 use crate::admin_api::cluster::{RecoveryOrder, RecoveryPlan};
 
 /// Plans a recovery from lost members. Returns the topology change to propose, and its consequences.

@@ -10,9 +10,11 @@
 //! `docs/spec/rondo.proto` defines the messages. `cargo xtask grpc` generates their code.
 
 mod framing;
+pub(super) mod head;
 mod health;
 mod keys;
 mod list;
+mod messages;
 mod reflection;
 mod status;
 mod steps;
@@ -23,7 +25,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, Request, StatusCode, Version, header};
+use axum::http::{Method, Request, Version};
 use axum::response::Response;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -32,11 +34,8 @@ use tonic::{Code, Status};
 use super::outgoing::counted;
 use super::{Incoming, Problem, Rest};
 use crate::limits::{GRPC_NAME_MESSAGE_BYTES_MAX, GRPC_REFLECTION_BYTES_MAX, GRPC_STREAM_BYTES};
+use head::refusal_of;
 use health::HealthOfNode;
-
-mod messages {
-    include!("generated/rondo.v1.rs");
-}
 
 const DESCRIPTION: &[u8] = include_bytes!("generated/rondo.v1.bin");
 const KEYS: &str = "/rondo.v1.KV/";
@@ -141,27 +140,5 @@ impl Services {
         (*request.method_mut(), *request.uri_mut()) = (Method::POST, head.uri.clone());
         let Ok(answer) = self.0.call(request).await;
         answer
-    }
-}
-
-/// True for requests that speak gRPC or one of its variants.
-pub(super) fn is_for_grpc(headers: &HeaderMap) -> bool {
-    let kind = headers.get(header::CONTENT_TYPE);
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
-/// Checks that a request is a valid gRPC call; a request over HTTP/1, for example, is not. For an invalid request,
-/// returns the HTTP status and the reason to reject it with. Such a request must not be executed, because its client
-/// could not read the outcome.
-fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
-    let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
-    if head.version < Version::HTTP_2 {
-        Some((StatusCode::HTTP_VERSION_NOT_SUPPORTED, "gRPC needs HTTP/2, also between a proxy and this node"))
-    } else if !matches!(kind.map(str::trim), Some("application/grpc" | "application/grpc+proto")) {
-        Some((StatusCode::UNSUPPORTED_MEDIA_TYPE, "only application/grpc with protocol buffers is supported"))
-    } else if head.method != Method::POST {
-        Some((StatusCode::METHOD_NOT_ALLOWED, "a gRPC call must use POST"))
-    } else {
-        None
     }
 }

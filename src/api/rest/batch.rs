@@ -17,11 +17,12 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::address::Parameters;
-use super::keys;
+use super::json::{found_json, json_size};
+use super::method::other_method;
 use crate::api::execution::{BatchAnswer, Execution};
 use crate::api::incoming::Received;
 use crate::api::outgoing::body_of;
-use crate::api::{Incoming, Problem, Rest, other_method};
+use crate::api::{Incoming, Problem, Rest};
 use crate::cli::data::receipt_json;
 use crate::cli::text::context_text;
 use crate::limits::{API_OPERATION_BYTES, REST_BATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
@@ -42,7 +43,7 @@ struct Operations {
     skipped: usize,
 }
 
-pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+pub(super) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     if head.method != Method::POST {
         return other_method(&head.method, "POST");
     }
@@ -56,7 +57,7 @@ pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming
     space.add(most * API_OPERATION_BYTES, until).await?;
     let steps = steps_of(&bytes)?;
     drop(bytes);
-    let mut answer = BatchAnswer::new(steps.len(), b"{\"results\":[", keys::json_size);
+    let mut answer = BatchAnswer::new(steps.len(), b"{\"results\":[", json_size);
     space.settle(answer.memory());
     let mut execution =
         Execution { client: rest.client(head).await?, space, until, origin: head.extensions.get().cloned() };
@@ -156,7 +157,7 @@ fn result_json(
 ) -> Value {
     match result {
         Ok(Outcome::Get(found)) if found.is_found() => {
-            let mut json = keys::found_json(&found);
+            let mut json = found_json(&found);
             json["status"] = 200.into();
             json
         }

@@ -8,25 +8,23 @@ use std::sync::Arc;
 use axum::http::header::{self, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, request::Parts};
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use rondo_client::{Action, Client, Condition, Context, Error, Get, Operation, Outcome, Receipt, Written};
+use rondo_client::{Action, Client, Condition, Context, Error, Operation, Outcome, Receipt, Written};
 use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::VALUE_BYTES_MAX;
-use serde_json::{Value, json};
 
 use super::accept::prefers_json;
 use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
+use super::json::{found_json, json_size, text_or_base64};
+use super::method::other_method;
 use super::tags::{Conditions, state_of, tag_of_json};
 use super::{list, watch};
 use crate::api::callers::RequestOrigin;
 use crate::api::execution::{Execution, raw_size};
 use crate::api::outgoing::{body_of, exact};
-use crate::api::{Incoming, Problem, Rest, other_method};
-use crate::cli::data::receipt_json;
-use crate::cli::text::{context_text, unix_millis_of};
+use crate::api::{Incoming, Problem, Rest};
+use crate::cli::text::context_text;
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 
 /// The response header with the request's receipt: the replicas that answered, the quorum size and the coordinator
@@ -38,7 +36,7 @@ const NUMBER_BYTES_MAX: usize = 32;
 /// The header with the number of values that a key has after a write.
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
 
-pub(in crate::api) async fn serve(
+pub(super) async fn serve(
     rest: &Arc<Rest>,
     path: &str,
     head: &Parts,
@@ -166,33 +164,6 @@ async fn get(
     // A browser must not execute content that another client has stored.
     about.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     Ok((about, body_of(head, space, found.values, None)).into_response())
-}
-
-/// The result of a get as JSON.
-pub(super) fn found_json(found: &Get) -> Value {
-    let values: Vec<Value> = found.values.iter().map(text_or_base64).collect();
-    let expires_at = found.expires_at.map(unix_millis_of);
-    let (context, receipt) = (context_text(&found.context), receipt_json(&found.receipt));
-    json!({ "values": values, "context": context, "expires_at": expires_at, "receipt": receipt })
-}
-
-/// Encodes bytes for JSON: as text if they are UTF-8, otherwise as base64.
-pub(super) fn text_or_base64(bytes: &Bytes) -> Value {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => json!({ "text": text }),
-        Err(_) => json!({ "base64": STANDARD.encode(bytes) }),
-    }
-}
-
-/// Returns an upper bound, in bytes, on the size of `values` when each is encoded with [`text_or_base64`].
-pub(super) fn json_size(values: &[Bytes]) -> usize {
-    const WRAPPING: usize = r#"{"base64":"===="},"#.len();
-    let size = |value: &Bytes| match std::str::from_utf8(value) {
-        // Each escaped byte adds at most 5 bytes, because the longest JSON escape is `\u0000`.
-        Ok(_) => value.len() + 5 * value.iter().filter(|byte| matches!(byte, ..0x20 | b'"' | b'\\')).count(),
-        Err(_) => value.len() / 3 * 4,
-    };
-    values.iter().map(|value| WRAPPING + size(value)).sum()
 }
 
 /// Returns the size in bytes of a key's values in a response. A single value is sent raw. Several concurrent values

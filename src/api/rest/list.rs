@@ -9,7 +9,7 @@ use rondo_protocol::limits::KEY_PAGE_KEYS_MAX;
 use serde_json::{Value, json};
 
 use super::address::{Parameters, query_decode};
-use super::keys::text_or_base64;
+use super::json::text_or_base64;
 use crate::api::execution::Execution;
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Problem, Rest};

@@ -15,19 +15,20 @@ use rondo_protocol::limits::WATCH_KEYS_MAX;
 use serde_json::json;
 
 use super::address::{parse_path, query_decode};
-use super::keys::{found_json, json_size, text_or_base64};
+use super::json::{found_json, json_size, text_or_base64};
+use super::method::other_method;
 use super::tags::Tags;
 use crate::api::incoming::Incoming;
 use crate::api::outgoing::exact;
 use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
-use crate::api::{Problem, Rest, other_method};
+use crate::api::{Problem, Rest};
 use crate::cli::text::parse_part;
 use crate::limits::REST_WATCH_FORM_BYTES_MAX;
 
 const EVENT_STREAM: &str = "text/event-stream";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-pub(in crate::api) async fn serve(
+pub(super) async fn serve(
     rest: &Arc<Rest>,
     path: &str,
     head: &Parts,

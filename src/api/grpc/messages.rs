@@ -1,0 +1,3 @@
+//! The messages of `docs/spec/rondo.proto`, as `cargo xtask grpc` generates them.
+
+include!("generated/rondo.v1.rs");

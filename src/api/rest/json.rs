@@ -1,0 +1,37 @@
+//! The JSON form of values in the responses of REST.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use rondo_client::Get;
+use serde_json::{Value, json};
+
+use crate::cli::data::receipt_json;
+use crate::cli::text::{context_text, unix_millis_of};
+
+/// The result of a get as JSON.
+pub(super) fn found_json(found: &Get) -> Value {
+    let values: Vec<Value> = found.values.iter().map(text_or_base64).collect();
+    let expires_at = found.expires_at.map(unix_millis_of);
+    let (context, receipt) = (context_text(&found.context), receipt_json(&found.receipt));
+    json!({ "values": values, "context": context, "expires_at": expires_at, "receipt": receipt })
+}
+
+/// Encodes bytes for JSON: as text if they are UTF-8, otherwise as base64.
+pub(super) fn text_or_base64(bytes: &Bytes) -> Value {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => json!({ "text": text }),
+        Err(_) => json!({ "base64": STANDARD.encode(bytes) }),
+    }
+}
+
+/// Returns an upper bound, in bytes, on the size of `values` when each is encoded with [`text_or_base64`].
+pub(super) fn json_size(values: &[Bytes]) -> usize {
+    const WRAPPING: usize = r#"{"base64":"===="},"#.len();
+    let size = |value: &Bytes| match std::str::from_utf8(value) {
+        // Each escaped byte adds at most 5 bytes, because the longest JSON escape is `\u0000`.
+        Ok(_) => value.len() + 5 * value.iter().filter(|byte| matches!(byte, ..0x20 | b'"' | b'\\')).count(),
+        Err(_) => value.len() / 3 * 4,
+    };
+    values.iter().map(|value| WRAPPING + size(value)).sum()
+}
