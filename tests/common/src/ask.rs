@@ -1,25 +1,20 @@
 //! Single HTTP requests, and polling for conditions.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ureq::Agent;
 use ureq::config::AutoHeaderValue;
 use ureq::http::Request;
 
+use crate::launcher::wait_until;
+
 /// The timeout for anything that a test expects to happen soon. It is generous, because many tests share two cores.
 pub const SOON: Duration = Duration::from_secs(90);
 
 /// Polls `condition` for at most [`SOON`]. Returns whether it became true.
-pub fn eventually(mut condition: impl FnMut() -> bool) -> bool {
-    let start = Instant::now();
-    while start.elapsed() < SOON {
-        if condition() {
-            return true;
-        }
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
-    condition()
+pub fn eventually(condition: impl FnMut() -> bool) -> bool {
+    wait_until(SOON, Duration::from_millis(10), condition)
 }
 
 /// Sends a GET and returns the status and the body, or `None` if there is no response.

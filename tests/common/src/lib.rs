@@ -1,7 +1,9 @@
-//! Support that the tests of several crates share. Code that starts the `rondo` binary is in `tests/support`.
+//! Support that the tests of several crates share. The fault lab and the benchmarks use [`launcher`] too. Code that
+//! starts the `rondo` binary for a test is in `tests/support`.
 
 mod ask;
 pub mod eavesdrop;
+pub mod launcher;
 pub mod prometheus;
 pub mod question;
 pub mod raw;

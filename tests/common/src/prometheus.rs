@@ -1,13 +1,13 @@
 //! Starts and queries a real Prometheus.
 
-use std::fs::File;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::launcher::{Log, Process};
 use crate::{eventually, http_get};
 
 /// The time range of queries: longer than any test runs.
@@ -15,35 +15,29 @@ const LOOK_BACK_SECONDS: f64 = 120.0;
 
 /// A Prometheus process, killed on drop.
 pub struct Prometheus {
-    child: Child,
+    _process: Process,
     address: SocketAddr,
-    directory: TempDir,
+    _directory: TempDir,
 }
 
 impl Prometheus {
     /// Starts Prometheus with the `prometheus.yml` in `directory` and waits until `targets` targets are up. `None` if
     /// it is not installed.
     pub fn start(directory: TempDir, address: SocketAddr, targets: usize) -> Option<Prometheus> {
-        let log = File::create(directory.path().join("log")).expect("made");
-        let child = Command::new("prometheus")
+        let log = Log(directory.path().join("log"));
+        let mut command = Command::new("prometheus");
+        command
             .arg(format!("--config.file={}", directory.path().join("prometheus.yml").display()))
             .arg(format!("--storage.tsdb.path={}", directory.path().join("data").display()))
             .arg(format!("--web.listen-address={address}"))
             .arg("--log.level=warn")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .ok()?;
-        let prometheus = Prometheus { child, address, directory };
+            .stderr(log.open().expect("made"));
+        let prometheus = Prometheus { _process: Process::start(&mut command).ok()?, address, _directory: directory };
         let sees_all = || prometheus.numbers("sum(up)").is_ok_and(|found| found.contains(&(targets as f64)));
-        assert!(eventually(sees_all), "it does not see all it should; its log:\n{}", prometheus.log());
+        assert!(eventually(sees_all), "it does not see all it should; its log:\n{}", log.text());
         Some(prometheus)
-    }
-
-    /// The warnings and errors that Prometheus has logged.
-    fn log(&self) -> String {
-        std::fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
     /// Calls the HTTP API. Returns the `data` of the response, or its error.
@@ -81,13 +75,6 @@ impl Prometheus {
 pub fn numbers_of(series: &Value) -> Vec<f64> {
     let values = series["values"].as_array().into_iter().flatten();
     values.filter_map(|pair| pair[1].as_str()?.parse().ok()).filter(|value: &f64| value.is_finite()).collect()
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 fn percent_encoded(text: &str) -> String {
