@@ -9,17 +9,15 @@ use crate::shard::DrivenShard;
 use core::ops::Range;
 use core::time::Duration;
 use rondo_storage::{ClusterKeys, Engine, Keyring};
+use rondo_test_common::launcher::{Log, Process, wait_until};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
-use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 /// Timeout for operations that a healthy process completes within a second.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -37,13 +35,9 @@ pub fn can_fail_reads() -> bool {
 
 /// Retries until the attempt succeeds. Returns the last error after [`PATIENCE`].
 pub fn patiently<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < until => std::thread::park_timeout(Duration::from_millis(50)),
-            outcome => return outcome,
-        }
-    }
+    let mut outcome = None;
+    wait_until(PATIENCE, Duration::from_millis(50), || outcome.insert(attempt()).is_ok());
+    outcome.expect("there is at least one attempt")
 }
 
 /// Runs a program to completion.
@@ -61,41 +55,12 @@ pub fn output_of<A: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<It
 
 /// The last lines of a process' log.
 pub fn last_words(log: &Path) -> String {
-    let log = std::fs::read_to_string(log).unwrap_or_default();
-    let lines: Vec<&str> = log.lines().collect();
-    lines[lines.len().saturating_sub(6)..].join("\n")
+    Log(log.to_owned()).last_lines(6).join("\n")
 }
 
-/// A child process that is killed on drop.
-pub struct Process(Child);
-
-impl Process {
-    /// Starts the process and appends its stderr to `log`.
-    pub fn start(command: &mut Command, log: &Path) -> Result<Process, String> {
-        let file = OpenOptions::new().create(true).append(true).open(log);
-        let file = file.map_err(|error| format!("cannot open {}: {error}", log.display()))?;
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(file).spawn();
-        child.map(Process).map_err(|error| format!("cannot run {command:?}: {error}"))
-    }
-
-    /// Whether the process has exited with an error.
-    pub fn has_failed(&mut self) -> bool {
-        self.0.try_wait().is_ok_and(|status| status.is_some_and(|status| !status.success()))
-    }
-
-    /// Sends SIGTERM, as a service manager does.
-    pub fn ask_to_stop(&self) {
-        // It may have ended by itself already.
-        let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts a process with pipes as its stdin and stdout, and appends its stderr to `log`.
+pub fn start(command: &mut Command, log: &Path) -> Result<Process, String> {
+    Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Log(log.to_owned()).open()?))
 }
 
 /// The data directory of one shard, and the options to open it with.
@@ -192,7 +157,7 @@ impl ShardOptions {
         command
             .args(self.cluster_key_file.iter().flat_map(|file| [OsStr::new("--cluster-key-file"), file.as_os_str()]));
         command.args(self.plant.iter().flat_map(|bug| ["--plant".to_owned(), crate::report::name(bug)]));
-        Process::start(&mut command, &self.log)
+        start(&mut command, &self.log)
     }
 
     /// Starts the process and waits until the shard is open.

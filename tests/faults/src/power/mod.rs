@@ -11,7 +11,7 @@ mod node;
 
 use crate::Lab;
 use crate::content::{self, Record, Version};
-use crate::process::{Client, Process, ShardClient, ShardOptions, last_words};
+use crate::process::{Client, ShardClient, ShardOptions, last_words};
 use crate::report::{Outcome, Report, name};
 use clap::ValueEnum;
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +23,8 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rondo_client::Login;
 use rondo_storage::Engine;
+use rondo_test_common::launcher::Process;
+use rustix::process::Signal;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -165,11 +167,14 @@ impl Site<'_> {
             let mut pause = |millis| std::thread::sleep(Duration::from_millis(dice.random_range::<u64, _>(millis)));
             pause(if is_loaded { 100..1500 } else { 1..400 });
             if moment == Moment::Stopping {
-                processes.iter().for_each(Process::ask_to_stop);
+                for process in &processes {
+                    // It may have ended by itself already.
+                    let _ = process.signal(Signal::TERM);
+                }
                 pause(0..100);
             }
             is_cut.store(true, Ordering::SeqCst);
-            let has_failed = processes.iter_mut().any(Process::has_failed);
+            let has_failed = processes.iter_mut().filter_map(Process::status).any(|status| !status.success());
             let cut = plug.pull();
             // Killing the processes makes their clients fail and exit.
             drop(processes);

@@ -2,12 +2,13 @@
 
 use super::disk::Disk;
 use crate::content::{Found, Version};
-use crate::process::{Client, Process, output_of, patiently, run};
+use crate::process::{Client, output_of, patiently, run, start};
 use core::ops::Range;
 use core::time::Duration;
 use rondo_client::blocking;
 use rondo_client::{Context, Level, Login, Options};
 use rondo_storage::Engine;
+use rondo_test_common::launcher::Process;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
@@ -46,7 +47,7 @@ pub fn launch(
         .map_err(|error| format!("cannot write {}: {error}", config.display()))?;
     let mut command = Command::new(program);
     command.args(["serve", "--engine", engine.name(), "--shards", &shards.to_string(), "--config"]).arg(&config);
-    Process::start(&mut command, &disk.beside("log"))
+    start(&mut command, &disk.beside("log"))
 }
 
 /// The admin socket of the node on `disk`, for which no login is needed.
