@@ -3,10 +3,11 @@
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rondo_test_common::http_within;
+use rondo_test_common::launcher::Process;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -27,7 +28,7 @@ const ARGUMENTS: [&str; 7] = [
 
 /// A browser with one window. It is closed on drop.
 pub struct Browser {
-    driver: Child,
+    _driver: Process,
     address: SocketAddr,
     session: String,
     _profile: TempDir,
@@ -40,14 +41,10 @@ impl Browser {
             skip("the page in a browser: chromium or chromedriver is missing");
             return None;
         };
-        let mut driver = Command::new(driver)
-            .arg("--port=0")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("the driver starts");
-        let said = BufReader::new(driver.stdout.as_mut().expect("it is piped")).lines().map_while(Result::ok);
+        let mut command = Command::new(driver);
+        command.arg("--port=0").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut driver = Process::start(&mut command).expect("the driver starts");
+        let said = BufReader::new(driver.0.stdout.as_mut().expect("it is piped")).lines().map_while(Result::ok);
         let port =
             said.filter_map(|line| line.split("successfully on port ").nth(1)?.trim_end_matches('.').parse().ok());
         let port: u16 = { port }.next().expect("the driver says where it listens");
@@ -58,7 +55,7 @@ impl Browser {
             arguments.push("--no-sandbox".to_owned());
         }
         let mut browser = Browser {
-            driver,
+            _driver: driver,
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
             session: String::new(),
             _profile: profile,
@@ -126,8 +123,6 @@ impl Drop for Browser {
     fn drop(&mut self) {
         // The driver ends the browser when its session ends.
         let _ = self.try_ask(&format!("DELETE {}", self.session), "");
-        let _ = self.driver.kill();
-        let _ = self.driver.wait();
     }
 }
 

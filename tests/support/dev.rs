@@ -3,8 +3,9 @@
 use std::io::{BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStderr, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::{ChildStderr, ChildStdout, Command, ExitStatus, Stdio};
 
+use rondo_test_common::launcher::Process;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -12,7 +13,8 @@ use super::{end_of, free_ports, http_get, send};
 
 /// A three-node `rondo dev` cluster. The nodes are killed and their data is deleted on drop.
 pub struct Dev {
-    child: Child,
+    /// The nodes exit when `rondo dev` does.
+    process: Process,
     out: BufReader<ChildStdout>,
     pub errors: BufReader<ChildStderr>,
     pub data: PathBuf,
@@ -35,18 +37,18 @@ impl Dev {
     /// Starts nodes on the data directory `name` in `directory`, which may already exist.
     pub fn start_on(directory: TempDir, name: &str, base_port: u16, order: &str, shards: u16) -> Dev {
         let data = directory.path().join(name);
-        let mut child = Command::new("sh")
+        let mut command = Command::new("sh");
+        command
             .args(["-c", &format!("{order}; exec \"$@\""), "sh", env!("CARGO_BIN_EXE_rondo")])
             .args(["dev", "--nodes", "3", "--shards", &shards.to_string(), "--base-port", &base_port.to_string()])
             .args([Path::new("--data"), &data])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the rondo binary starts");
-        let out = BufReader::new(child.stdout.take().expect("it is piped"));
-        let errors = BufReader::new(child.stderr.take().expect("it is piped"));
-        let mut dev = Dev { child, out, errors, data, _directory: directory, base_port };
+            .stderr(Stdio::piped());
+        let mut process = Process::start(&mut command).expect("the rondo binary starts");
+        let out = BufReader::new(process.0.stdout.take().expect("it is piped"));
+        let errors = BufReader::new(process.0.stderr.take().expect("it is piped"));
+        let mut dev = Dev { process, out, errors, data, _directory: directory, base_port };
         let said = read_until(&mut dev.out, "Ctrl-C");
         assert!(said.contains("Ready."), "{said}{}", dev.rest_of_errors());
         dev
@@ -65,15 +67,15 @@ impl Dev {
     }
 
     pub fn signal(&self, signal: Signal) {
-        send(self.child.id(), signal);
+        send(self.process.pid(), signal);
     }
 
     pub fn wait(&mut self) -> ExitStatus {
-        end_of(&mut self.child).expect("rondo dev ends")
+        end_of(&mut self.process.0).expect("rondo dev ends")
     }
 
     pub fn rest_of_errors(&mut self) -> String {
-        let _ = self.child.kill();
+        let _ = self.process.0.kill();
         let mut rest = String::new();
         let _ = self.errors.read_to_string(&mut rest);
         rest
@@ -82,7 +84,7 @@ impl Dev {
     /// The process id of a node: the child of `rondo dev` that was started with the node's configuration file.
     pub fn pid_of(&self, node: u16) -> u32 {
         let config = self.data.join(format!("n{}.toml", node + 1)).display().to_string();
-        let children = format!("/proc/{0}/task/{0}/children", self.child.id());
+        let children = format!("/proc/{0}/task/{0}/children", self.process.pid());
         let children = std::fs::read_to_string(children).expect("the kernel lists children");
         let is_it = |pid: &&str| {
             let line = std::fs::read_to_string(PathBuf::from("/proc").join(pid).join("cmdline")).unwrap_or_default();
@@ -90,14 +92,6 @@ impl Dev {
         };
         let pid = children.split_whitespace().find(is_it).expect("the node is a child of rondo dev");
         pid.parse().expect("a process id is a number")
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        // The nodes exit when `rondo dev` does.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

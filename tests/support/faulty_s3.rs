@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::own_loopback_address;
+use super::addresses::own_loopback_address;
 
 pub type Objects = BTreeMap<String, Vec<u8>>;
 type Rule = Box<dyn FnMut(&S3Request) -> Option<S3Fault> + Send>;

@@ -2,19 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+
+pub use rondo_test_common::launcher::Process as Program;
 
 use super::{SOON, TestCluster, eventually, skip};
-
-/// A child process that is killed on drop.
-pub struct Program(pub Child);
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Starts a `redis-server` on the address of the first node. `None` if it is not installed.
 pub fn start_redis(cluster: &TestCluster) -> Option<(Program, SocketAddr)> {
@@ -28,11 +20,10 @@ pub fn start_redis_with(cluster: &TestCluster, server: SocketAddr, flags: &[&str
     let (host, port) = (server.ip().to_string(), server.port().to_string());
     let mut redis = Command::new("redis-server");
     redis.args(["--bind", &host, "--port", &port, "--save", "", "--appendonly", "no"]).args(flags);
-    let Ok(redis) = redis.current_dir(cluster.directory.path()).stdout(Stdio::null()).spawn() else {
+    let Ok(redis) = Program::start(redis.current_dir(cluster.directory.path()).stdout(Stdio::null())) else {
         skip("the comparison with a Redis: there is no redis-server");
         return None;
     };
-    let redis = Program(redis);
     assert!(eventually(|| TcpStream::connect(server).is_ok()));
     Some(redis)
 }

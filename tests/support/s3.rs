@@ -2,21 +2,23 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use rondo_test_common::launcher::Process;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{eventually, http, own_loopback_address, skip};
+use super::addresses::own_loopback_address;
+use super::{eventually, http, skip};
 
 pub const KEY_ID: &str = "KEYIDOFTHETEST";
 pub const SECRET: &str = "secret-of-the-test";
 
 /// A running SeaweedFS S3 server with the bucket `acme-backups`, reached through a proxy.
 pub struct S3Server {
-    process: Child,
+    _process: Process,
     proxy: SocketAddr,
     /// The number of bytes that the proxy will still forward to the server before it simulates an outage.
     budget: Arc<AtomicI64>,
@@ -39,19 +41,14 @@ impl S3Server {
              -master.port={master} -volume.port={volume} -filer.port={filer} -s3.port={s3}"
         );
         let mut command = Command::new("weed");
-        let started = command
-            .args(flags.split_whitespace())
-            .current_dir(&directory)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        let Ok(process) = started else {
+        command.args(flags.split_whitespace()).current_dir(&directory).stdout(Stdio::null()).stderr(Stdio::null());
+        let Ok(process) = Process::start(&mut command) else {
             skip("seaweedfs is not installed");
             return None;
         };
         let listener = TcpListener::bind((host, 0)).expect("a port");
         let (proxy, budget) = (listener.local_addr().expect("bound"), Arc::new(AtomicI64::new(i64::MAX)));
-        let server = S3Server { process, proxy, budget: Arc::clone(&budget), _directory: directory };
+        let server = S3Server { _process: process, proxy, budget: Arc::clone(&budget), _directory: directory };
         let (filer, s3) = (SocketAddr::from((host, filer)), SocketAddr::from((host, s3)));
         let create = || {
             http(filer, "POST /buckets/acme-backups/", "host: localhost\r\n", "")
@@ -82,13 +79,6 @@ impl S3Server {
 
     pub fn is_failing(&self) -> bool {
         self.budget.load(Ordering::SeqCst) <= 0
-    }
-}
-
-impl Drop for S3Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
