@@ -2,18 +2,18 @@
 
 mod memory_group;
 
-use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use core_affinity::CoreId;
-use rustix::process::{Pid, Signal, kill_process};
+use rondo_test_common::launcher::{Log, Process, wait_until};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::ports::free_address;
@@ -26,17 +26,17 @@ const ENDS_WITHIN: Duration = Duration::from_secs(30);
 /// How long rebalancing or repair may take.
 const MOVED_WITHIN: Duration = Duration::from_secs(1800);
 /// The last lines of each node's log that an error quotes.
-const QUOTED_LOG_LINES: usize = 5;
+pub const QUOTED_LOG_LINES: usize = 5;
 
 /// A server process that is stopped on drop.
 pub struct Server {
-    child: Child,
+    process: Process,
     pub address: SocketAddr,
 }
 
 impl Server {
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     /// Starts this program as an echo server.
@@ -48,17 +48,13 @@ impl Server {
 
     /// Starts a server program that prints its address as its first line.
     pub fn start(program: &Path, arguments: &[&str]) -> Result<Server, String> {
-        let mut child = Command::new(program)
-            .args(arguments)
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
-        let output = child.stdout.take().expect("stdout was asked to be piped");
+        let mut process = Process::start(Command::new(program).args(arguments).stdout(Stdio::piped()))?;
+        let output = process.0.stdout.take().expect("stdout was asked to be piped");
         let mut address = String::new();
         BufReader::new(output).read_line(&mut address).map_err(|error| error.to_string())?;
         let address =
             address.trim().parse().map_err(|error| format!("{} said {address:?}: {error}", program.display()))?;
-        Ok(Server { child, address })
+        Ok(Server { process, address })
     }
 
     /// Starts a `redis-server`; `None` if it is not installed. With a directory it syncs each write to its log before
@@ -93,7 +89,7 @@ impl Server {
     }
 
     pub fn is_running(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(None))
+        self.process.is_running()
     }
 
     pub fn signal(&mut self, signal: Signal) -> Result<(), String> {
@@ -101,7 +97,7 @@ impl Server {
         if !self.is_running() {
             return Err(format!("the server at {} has ended", self.address));
         }
-        kill_process(Pid::from_child(&self.child), signal).map_err(|error| error.to_string())
+        self.process.signal(signal).map_err(|error| error.to_string())
     }
 
     /// Sends SIGTERM, and waits until the process has ended.
@@ -112,8 +108,7 @@ impl Server {
 
     /// Kills the process without a clean stop.
     pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill();
     }
 }
 
@@ -121,7 +116,6 @@ impl Drop for Server {
     /// Stops the process cleanly first, because only then does it write its profile data for `cargo xtask dist`.
     fn drop(&mut self) {
         let _ = self.stop();
-        self.kill();
     }
 }
 
@@ -223,7 +217,7 @@ impl Cluster {
         let (index, client, admin) = (self.nodes.len(), free_address()?, free_address()?);
         // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        let log = File::create(self.log_of(index)).map_err(|error| format!("cannot create a log: {error}"))?;
+        let log = self.log_of(index).open()?;
         let group = self.memory_mib.map(MemoryGroup::create).transpose()?;
         let mut command =
             group.as_ref().map_or_else(|| Command::new(&self.program), |group| group.command(&self.program));
@@ -322,18 +316,16 @@ impl Cluster {
         all.map_err(|error| self.with_logs(error))
     }
 
-    pub fn log_of(&self, index: usize) -> PathBuf {
-        self.directory.path().join(format!("n{index}.log"))
+    pub fn log_of(&self, index: usize) -> Log {
+        Log(self.directory.path().join(format!("n{index}.log")))
     }
 
     /// Appends the last lines of each node's log to an error.
     pub fn with_logs(&self, error: String) -> String {
         let mut lines = vec![error];
         for index in 0..self.nodes.len() {
-            let log = std::fs::read_to_string(self.log_of(index)).unwrap_or_default();
-            let skipped = log.lines().count().saturating_sub(QUOTED_LOG_LINES);
             lines.push(format!("n{index} ({}):", self.program.display()));
-            lines.extend(log.lines().skip(skipped).map(|line| format!("    {line}")));
+            lines.extend(self.log_of(index).last_lines(QUOTED_LOG_LINES).iter().map(|line| format!("    {line}")));
         }
         lines.join("\n")
     }
@@ -364,11 +356,7 @@ pub fn spawn(command: &mut Command, address: SocketAddr) -> Result<Server, Strin
 
 /// Starts a server. `None` if the program is not installed.
 fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Option<Server>, String> {
-    match command.spawn() {
-        Ok(child) => Ok(Some(Server { child, address })),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("cannot start {}: {error}", command.get_program().display())),
-    }
+    Ok(Process::start_if_installed(command)?.map(|process| Server { process, address }))
 }
 
 /// Sends a GET and returns the body. A status of 400 or more is an error.
@@ -384,13 +372,9 @@ fn wait_for(what: &str, is_there: impl FnMut() -> bool) -> Result<(), String> {
     wait_within(what, READY_WITHIN, is_there)
 }
 
-pub fn wait_within(what: &str, bound: Duration, mut is_there: impl FnMut() -> bool) -> Result<(), String> {
-    let start = Instant::now();
-    while !is_there() {
-        if start.elapsed() > bound {
-            return Err(format!("{what} was not ready within {} s", bound.as_secs()));
-        }
-        std::thread::sleep(Duration::from_millis(20));
+pub fn wait_within(what: &str, bound: Duration, is_there: impl FnMut() -> bool) -> Result<(), String> {
+    if wait_until(bound, Duration::from_millis(20), is_there) {
+        return Ok(());
     }
-    Ok(())
+    Err(format!("{what} was not ready within {} s", bound.as_secs()))
 }

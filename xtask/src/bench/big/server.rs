@@ -1,28 +1,28 @@
 //! A rondo node or a Kvrocks server, with a memory limit and its own directory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rondo_test_common::launcher::Log;
 use tempfile::TempDir;
 
 use super::{Setup, check_interrupt};
 use crate::bench::harness::load_generator::LoadGenerator;
 use crate::bench::harness::process::Usage;
 use crate::ports::free_address;
-use crate::servers::{MemoryGroup, Server, http_get, spawn, wait_within};
+use crate::servers::{MemoryGroup, QUOTED_LOG_LINES, Server, http_get, spawn, wait_within};
 
 const READY_WITHIN: Duration = Duration::from_secs(600);
-/// The last lines of the log that an error quotes.
-const QUOTED_LOG_LINES: usize = 5;
 
 /// A server in a memory cgroup. The field order is the drop order: the process, its cgroup, its files.
 pub(super) struct LimitedServer {
     process: Server,
     command: Command,
+    log: Log,
     /// The admin address; `None` for Kvrocks.
     admin: Option<SocketAddr>,
     _group: MemoryGroup,
@@ -62,10 +62,10 @@ impl LimitedServer {
         let (directory, group) = (TempDir::new().map_err(failed)?, MemoryGroup::create(memory_mib)?);
         let [settings, data, log] = ["settings", "data", "log"].map(|name| directory.path().join(name));
         fs::write(&settings, configure(&data)).map_err(failed)?;
-        let log = File::create(log).map_err(failed)?;
-        let mut command = group.command(program);
-        command.args(arguments).arg(settings).stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let server = LimitedServer { process: spawn(&mut command, clients)?, command, admin, _group: group, directory };
+        let (log, mut command) = (Log(log), group.command(program));
+        log.capture(command.args(arguments).arg(settings))?;
+        let server =
+            LimitedServer { process: spawn(&mut command, clients)?, command, log, admin, _group: group, directory };
         server.wait_until_ready()?;
         Ok(server)
     }
@@ -108,8 +108,7 @@ impl LimitedServer {
     /// Adds the end of the log to an error, and whether the server still runs.
     pub(super) fn explain(&self, error: &str) -> String {
         let state = if Usage::of(&self.pids()).is_ok() { "runs" } else { "has ended, perhaps for lack of memory" };
-        let log = fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
-        let last: Vec<&str> = log.lines().skip(log.lines().count().saturating_sub(QUOTED_LOG_LINES)).collect();
+        let last = self.log.last_lines(QUOTED_LOG_LINES);
         format!("{error}\nthe server {state}; its log ends:\n    {}", last.join("\n    "))
     }
 

@@ -6,9 +6,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::time::Instant;
 use std::{fs, thread};
+
+use rondo_test_common::launcher::Process;
 
 use super::harness::process::Usage;
 use super::harness::table::{Goal, Row};
@@ -36,7 +38,7 @@ struct Contest {
 
 /// A running program. It is killed on drop.
 struct Program {
-    child: Child,
+    process: Process,
     lines: BufReader<ChildStdout>,
 }
 
@@ -143,27 +145,19 @@ impl Contest {
 
 impl Program {
     fn start(command: &mut Command) -> Result<Program, String> {
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut child = child.map_err(|error| format!("cannot start {command:?}: {error}"))?;
-        let lines = BufReader::new(child.stdout.take().expect("stdout was asked to be piped"));
-        Ok(Program { child, lines })
+        let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let lines = BufReader::new(process.0.stdout.take().expect("stdout was asked to be piped"));
+        Ok(Program { process, lines })
     }
 
     fn take_turn(&mut self, client: &str, callers: usize, millis: u64) -> Result<Turn, String> {
-        let (pids, mut line) = ([self.child.id()], String::new());
+        let (pids, mut line) = ([self.process.pid()], String::new());
         let (before, began) = (Usage::of(&pids)?, Instant::now());
-        let input = self.child.stdin.as_mut().expect("stdin was asked to be piped");
+        let input = self.process.0.stdin.as_mut().expect("stdin was asked to be piped");
         let talked = writeln!(input, "{client} {callers} {millis}").and_then(|()| self.lines.read_line(&mut line));
         let gets = talked.ok().and_then(|_| line.trim().parse::<f64>().ok());
         let gets = gets.ok_or_else(|| format!("the program with {client} has failed"))?;
         let rate = gets / began.elapsed().as_secs_f64();
         Ok(Turn { rate, cpu_micros: (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / gets })
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

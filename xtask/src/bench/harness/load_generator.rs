@@ -2,10 +2,11 @@
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rondo_test_common::launcher::Process;
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{Harness, check_interrupt};
@@ -100,44 +101,31 @@ impl LoadGenerator {
 }
 
 /// A program that runs beside the benchmark. It is killed on drop.
-pub struct Background(Option<Child>);
+pub struct Background(Process);
 
 impl Background {
     pub fn start(command: &mut Command) -> Result<Background, String> {
         // In a process group of its own it misses Ctrl-C. The interrupt of `end` would be its second one, after which
         // it prints no result.
-        let child = command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let child = child.map_err(|error| format!("cannot start {}: {error}", command.get_program().display()))?;
-        Ok(Background(Some(child)))
+        command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Process::start(command).map(Background)
     }
 
     pub fn is_running(&mut self) -> bool {
-        self.0.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+        self.0.is_running()
     }
 
     /// Interrupts the program unless it has ended, and returns its output.
     pub fn end(mut self) -> Result<Output, String> {
-        if self.is_running()
-            && let Some(child) = &self.0
-        {
-            kill_process(Pid::from_child(child), Signal::INT).map_err(|error| error.to_string())?;
+        if self.is_running() {
+            self.0.signal(Signal::INT).map_err(|error| error.to_string())?;
         }
-        let child = self.0.take().expect("only this function and drop take the child");
-        child.wait_with_output().map_err(|error| error.to_string())
+        self.0.wait_with_output().map_err(|error| error.to_string())
     }
 
     /// Interrupts a load generator, and returns what it has measured.
     pub fn interrupt(self) -> Result<Value, String> {
         parse(&self.end()?)
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.0.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 

@@ -277,7 +277,7 @@ impl<'a> Run<'a> {
             write(&self.output.join("slo.svg"), &picture::draw(&self.bands));
         }
         for node in 0..self.cluster.nodes.len() {
-            let log = fs::read_to_string(self.cluster.log_of(node)).unwrap_or_else(|error| error.to_string());
+            let log = fs::read_to_string(self.cluster.log_of(node).0).unwrap_or_else(|error| error.to_string());
             write(&self.output.join(format!("n{node}.log")), &log);
         }
     }
