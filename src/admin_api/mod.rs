@@ -1,5 +1,5 @@
 //! The requests and responses of the admin port, shared by the node ([`crate::admin`]) and the commands
-//! ([`crate::cli::admin_client`]). `docs/spec/admin-openapi.json` says what each field means.
+//! ([`crate::cli::connection::admin_client`]). `docs/spec/admin-openapi.json` says what each field means.
 //!
 //! Each module has the [`Route`]s and types of one group of routes. Commands and nodes of different versions work
 //! together, so the response types follow these rules:

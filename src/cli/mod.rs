@@ -1,53 +1,21 @@
 //! The command line: all subcommands, and the modules that run them.
 
-pub(crate) mod admin_client;
-mod admin_port;
-mod advice;
-mod audit;
-mod authorities;
-pub(crate) mod backup;
-pub(crate) mod batch;
-mod big_keys;
-mod clients;
-pub(crate) mod cluster;
+mod backup;
+mod cluster;
 mod cluster_key;
-pub(crate) mod damage;
+pub(crate) mod connection;
 pub(crate) mod data;
-pub(crate) mod engine;
 pub(crate) mod exit;
 mod export;
-mod fence_counter;
-pub(crate) mod files;
-mod health;
-pub(crate) mod hot_keys;
-pub(crate) mod http_client;
 mod import;
-mod jobs;
-mod keys;
-mod keyspaces;
-mod lines;
+mod insight;
 mod lock;
-mod log_level;
-mod members;
-mod node_status;
-pub(crate) mod output;
-mod quotas;
-mod recovery;
-mod redis_server;
-pub(crate) mod refusal;
-mod reload;
-mod report;
+mod node;
+mod output;
 mod restore;
-mod slow;
-pub(crate) mod survey;
-mod table;
-pub(crate) mod target;
+mod status;
 pub(crate) mod text;
-pub(crate) mod top;
 mod transfer;
-mod users;
-mod watch;
-mod whole_lines;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -58,13 +26,18 @@ use clap_complete::Shell;
 
 use crate::config::ServeFlags;
 use crate::dev::DevArguments;
-use admin_port::{AdminArguments, AdminTarget, NodeOrder};
-use engine::EngineCommand;
+use cluster::{audit, keyspaces, members, quotas, reload, users};
+use connection::admin_port::AdminTarget;
+use connection::target::Target;
+use data::{batch, keys, single_key, watch};
 pub(crate) use exit::{Exit, Failure, Outcome};
+use insight::{big_keys, clients, hot_keys, slow, top};
+use node::engine::{self, EngineCommand};
+use node::{damage, jobs, log_level};
 use output::bar_of;
+pub(crate) use output::table::Table;
 pub(crate) use output::{eprint_line, show};
-pub(crate) use table::Table;
-use target::Target;
+use status::health;
 
 /// A leaderless, thread-per-core key-value store.
 #[derive(Parser, Debug)]
@@ -156,16 +129,16 @@ enum Command {
     Dev(DevArguments),
     /// Store a value
     #[command(after_help = PUT_HELP)]
-    Put(data::PutArguments),
+    Put(single_key::PutArguments),
     /// Read a value
     #[command(after_help = GET_HELP)]
-    Get(data::GetArguments),
+    Get(single_key::GetArguments),
     /// Add to a number in a keyspace of registers, and print the sum
     #[command(after_help = ADD_HELP)]
-    Add(data::AddArguments),
+    Add(single_key::AddArguments),
     /// Delete a key
     #[command(after_help = DELETE_HELP)]
-    Delete(data::DeleteArguments),
+    Delete(single_key::DeleteArguments),
     /// List the keys of a keyspace
     #[command(after_help = keys::HELP)]
     Keys(keys::KeysArguments),
@@ -192,7 +165,7 @@ enum Command {
     Export(export::ExportArguments),
     /// Report the cluster's health and how to fix problems; show all nodes, or one in detail
     #[command(after_help = STATUS_HELP)]
-    Status(cluster::StatusArguments),
+    Status(status::cluster::StatusArguments),
     /// Show a live view of the members' load, and of a node's latencies and cores
     #[command(after_help = top::HELP)]
     Top(top::TopArguments),
@@ -298,10 +271,10 @@ fn perform(command: Command) -> Outcome {
     match command {
         Command::Serve(flags) => crate::boot::serve(&flags),
         Command::Dev(arguments) => crate::dev::run(&arguments),
-        Command::Put(arguments) => data::put(arguments),
-        Command::Get(arguments) => data::get(arguments),
-        Command::Add(arguments) => data::add(arguments),
-        Command::Delete(arguments) => data::delete(arguments),
+        Command::Put(arguments) => single_key::put(arguments),
+        Command::Get(arguments) => single_key::get(arguments),
+        Command::Add(arguments) => single_key::add(arguments),
+        Command::Delete(arguments) => single_key::delete(arguments),
         Command::Watch(arguments) => watch::watch(&arguments),
         Command::Lock(arguments) => lock::lock(&arguments),
         Command::LockGuard(arguments) => lock::guard(&arguments),
@@ -309,12 +282,12 @@ fn perform(command: Command) -> Outcome {
         Command::Batch(arguments) => batch::batch(arguments),
         Command::Import(arguments) => import::import(&arguments),
         Command::Export(arguments) => export::export(&arguments),
-        Command::Status(arguments) => cluster::status(&arguments),
+        Command::Status(arguments) => status::cluster::status(&arguments),
         Command::Cluster(command) => members::cluster(command),
         Command::Keyspace(command) => keyspaces::keyspace(command),
         Command::User(command) => users::user(command),
         Command::Top(arguments) => top::top(&arguments),
-        Command::Ring(target) => cluster::ring(&target),
+        Command::Ring(target) => status::cluster::ring(&target),
         Command::Keys(arguments) => keys::keys(&arguments),
         Command::HotKeys(arguments) => hot_keys::hot_keys(&arguments),
         Command::Slow(arguments) => slow::slow(&arguments),
@@ -323,7 +296,7 @@ fn perform(command: Command) -> Outcome {
         Command::Quota(command) => quotas::quota(command),
         Command::Audit(arguments) => audit::audit(&arguments),
         Command::Config(ConfigCommand::Reload(target)) => reload::reload(&target),
-        Command::Ping(target) => cluster::ping(&target),
+        Command::Ping(target) => status::cluster::ping(&target),
         Command::Health(arguments) => health::health(&arguments),
         Command::Backup(command) => backup::run(command),
         Command::Scrub(arguments) => jobs::scrub(&arguments),

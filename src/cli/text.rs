@@ -12,8 +12,8 @@ use rondo_command_line::{expand_home, host_and_port, look_up};
 use rondo_protocol::limits::{REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX};
 use serde_json::Value;
 
+use super::connection::http_client::AdminAddress;
 use super::{Exit, Failure};
-use crate::cli::http_client::AdminAddress;
 use crate::limits::{ADDRESS_TRIED_FOR, ADMIN_PORT, KEY_CHARACTERS_SHOWN};
 
 /// Decodes a key given on the command line: as text, or as hexadecimal digits if `is_hex` is set.

@@ -7,7 +7,7 @@ use super::child::Child;
 use super::plan::Plan;
 use super::{stay, stop_all, wait_until_well};
 use crate::admin_api::cluster::{CLUSTER, REBALANCE, RebalanceOrder};
-use crate::cli::admin_client::call;
+use crate::cli::connection::admin_client::call;
 use crate::cli::{Exit, Failure, Outcome, eprint_line};
 use crate::limits::DEV_READY_WITHIN;
 use crate::signals::{self, Hangup};

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use crate::admin_api::cluster::INIT;
 use crate::admin_api::status::{NodeReport, STATUS};
-use crate::cli::admin_client::send;
+use crate::cli::connection::admin_client::send;
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
 use crate::config::usable_cores;
 use crate::limits::{DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN, SUPERVISOR_INTERVAL};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::DevArguments;
-use crate::cli::http_client::AdminAddress;
+use crate::cli::connection::http_client::AdminAddress;
 use crate::cli::{Exit, Failure};
 use crate::config::keys::Keys;
 use crate::limits::{CLIENT_PORT, DEV_NODES_MAX, REDIS_PORT};

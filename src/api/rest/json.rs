@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rondo_client::Get;
 use serde_json::{Value, json};
 
-use crate::cli::data::receipt_json;
+use crate::cli::data::single_key::receipt_json;
 use crate::cli::text::{context_text, unix_millis_of};
 
 /// The result of a get as JSON.

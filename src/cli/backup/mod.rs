@@ -9,8 +9,9 @@ use std::path::PathBuf;
 use indicatif::HumanBytes;
 
 use super::cluster_key::{ClusterKeyFlag, location_of};
+use super::connection::admin_port::AdminTarget;
 use super::restore::{self, RestoreArguments};
-use super::{AdminTarget, Exit, Failure, Outcome};
+use super::{Exit, Failure, Outcome};
 use crate::admin_api::jobs::{BACKUP, BackupOrder, BackupResult, ClusterBackupResult};
 use inspect::{list, verify};
 use schedule::{PruneArguments, ScheduleArguments};

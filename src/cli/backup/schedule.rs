@@ -10,8 +10,9 @@ use serde_json::json;
 use crate::admin_api::backups::{SCHEDULE, SET_SCHEDULE, ScheduleOrder, ScheduleReport};
 use crate::backups::retention::{self, Retention};
 use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
+use crate::cli::connection::admin_port::AdminTarget;
 use crate::cli::text::ttl_word;
-use crate::cli::{AdminTarget, Exit, Failure, Outcome, eprint_line, show};
+use crate::cli::{Exit, Failure, Outcome, eprint_line, show};
 use crate::jobs::unix_millis;
 
 pub(super) const SCHEDULE_HELP: &str = "Examples:

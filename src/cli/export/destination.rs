@@ -12,7 +12,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use rondo_redis::{hash_of, text_of};
 
-use crate::cli::redis_server::{RedisServer, is_redis_url};
+use crate::cli::transfer::redis_server::{RedisServer, is_redis_url};
 use crate::cli::transfer::{Record, bad_input, now_millis};
 use crate::cli::{Exit, Failure};
 

@@ -10,11 +10,12 @@ use rondo_protocol::key_list::KeyCursor;
 
 use super::ExportArguments;
 use crate::admin_api::keys::{KeyQuery, ListedValue, VALUES};
-use crate::cli::admin_client::call;
-use crate::cli::refusal::explain;
+use crate::cli::connection::admin_client::call;
+use crate::cli::connection::admin_port;
+use crate::cli::output::refusal::explain;
 use crate::cli::text::{key_text, unix_millis_of};
 use crate::cli::transfer::{ExpiringValue, Record};
-use crate::cli::{Exit, Failure, admin_port};
+use crate::cli::{Exit, Failure};
 use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS, TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
 use crate::page::value_digest;
 

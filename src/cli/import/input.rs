@@ -16,7 +16,7 @@ use super::chunks::Sink;
 use super::json;
 use super::table::{self, Escapes};
 use crate::cli::Failure;
-use crate::cli::lines::open;
+use crate::cli::data::lines::open;
 use crate::cli::transfer::bad_input;
 use crate::limits::{IMPORT_HEAD_BYTES, IMPORT_LONG_ROW_BYTES_MAX, IMPORT_ROW_BYTES_MAX};
 

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::chunks::{Position, Scan, Sink};
 use super::redis_values::{ValueReader, first_error};
-use crate::cli::redis_server::RedisServer;
+use crate::cli::transfer::redis_server::RedisServer;
 use crate::cli::{Exit, Failure};
 
 /// The number of hash slots of a Redis Cluster.

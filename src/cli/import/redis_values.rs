@@ -11,7 +11,7 @@ use rondo_redis::{encode_string, value_of_hash};
 
 use super::chunks::{Origin, Reject, Sink};
 use crate::cli::Failure;
-use crate::cli::redis_server::{RedisServer, is_unknown_command};
+use crate::cli::transfer::redis_server::{RedisServer, is_unknown_command};
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
 use crate::limits::{REDIS_HASH_SCANS_AT_ONCE, REDIS_SCAN_COUNT, TRANSFER_CHUNK_BYTES};
 

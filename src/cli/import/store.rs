@@ -11,10 +11,11 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
 use super::ImportArguments;
 use super::chunks::{Origin, Reject};
-use crate::cli::refusal::explain;
+use crate::cli::Failure;
+use crate::cli::output::refusal::explain;
 use crate::cli::text::ttl_word;
+use crate::cli::transfer::fence_counter;
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
-use crate::cli::{Failure, fence_counter};
 use crate::limits::{TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
 
 pub(super) struct Store {

@@ -12,8 +12,8 @@ use std::time::Duration;
 use rondo_client::blocking::Lock;
 use rondo_client::{Error, Options};
 
-use super::refusal::explain;
-use super::target::Target;
+use super::connection::target::Target;
+use super::output::refusal::explain;
 use super::text::parse_time;
 use super::{Exit, Failure, Outcome, eprint_line};
 use crate::limits::LOCK_LOST_GRACE;

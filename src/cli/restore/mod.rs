@@ -23,11 +23,12 @@ use rondo_storage::backup::{Chain, Repository};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::cluster_key::{ClusterKeyFlag, location_of};
+use super::connection::admin_port;
+use super::connection::http_client::AdminAddress;
+use super::connection::target::{Target, node_addresses};
+use super::eprint_line;
 use super::exit::{Exit, Failure, Outcome};
-use super::http_client::AdminAddress;
-use super::target::{Target, node_addresses};
 use super::text::parse_address;
-use super::{admin_port, eprint_line};
 use selection::{RestoredKeyFlags, Selection};
 use settings::{Destination, Settings, restore_keyspace};
 use slice::Slice;

@@ -28,7 +28,8 @@ use super::slice::Slice;
 use super::source::RestoreSource;
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
-use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, fence_counter};
+use crate::cli::transfer::fence_counter;
+use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::jobs::coverage::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
 

@@ -15,10 +15,11 @@ use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::admin_api::cluster::CLUSTER;
 use crate::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalOrder, RightsOrder, USERS};
-use crate::cli::admin_client::{self, call};
-use crate::cli::http_client::AdminAddress;
+use crate::cli::connection::admin_client::{self, call};
+use crate::cli::connection::http_client::AdminAddress;
+use crate::cli::connection::target::Target;
 use crate::cli::text::ttl_word;
-use crate::cli::{Exit, Failure, Target, eprint_line};
+use crate::cli::{Exit, Failure, eprint_line};
 use crate::config::keyspaces::{parse_policy, with_defaults};
 
 /// The maximum number of users restored per admin request. A base64-encoded request is limited to 16 KiB, and each user

@@ -1,0 +1,45 @@
+//! Table cells and the exit code of the commands that report on the whole cluster.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Local};
+use indicatif::{HumanBytes, HumanCount};
+
+use crate::admin_api::insight::{ShownKey, Unanswered};
+use crate::cli::text::key_text;
+use crate::cli::{Exit, eprint_line};
+
+/// Names the members that are missing from a report. The exit code is 0 only for a complete one.
+pub(in crate::cli) fn completeness(unanswered: &[Unanswered]) -> Exit {
+    for Unanswered { node, why } in unanswered {
+        eprint_line(format!("rondo: {node} is not included: {why}"));
+    }
+    if unanswered.is_empty() { Exit::Done } else { Exit::Refused }
+}
+
+pub(in crate::cli) fn key_cell(key: &ShownKey) -> String {
+    key.printable().unwrap_or_else(|| "(hidden)".to_owned())
+}
+
+/// Formats a name that a client has chosen, so that it cannot control the terminal.
+pub(in crate::cli) fn name_cell(name: &str) -> String {
+    if name.is_empty() { "-".to_owned() } else { key_text(name.as_bytes()) }
+}
+
+pub(in crate::cli) fn count_cell(count: f64) -> String {
+    HumanCount(count.round() as u64).to_string()
+}
+
+pub(in crate::cli) fn bytes_cell(bytes: f64) -> String {
+    HumanBytes(bytes.round() as u64).to_string()
+}
+
+pub(in crate::cli) fn micros_cell(micros: u64) -> String {
+    format!("{:.1?}", Duration::from_micros(micros))
+}
+
+/// Formats a time in the local time zone, with a format of `strftime`.
+pub(in crate::cli) fn time_cell(unix_ms: u64, format: &str) -> String {
+    let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
+    time.with_timezone(&Local).format(format).to_string()
+}
