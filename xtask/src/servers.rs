@@ -245,6 +245,10 @@ impl Cluster {
         Ok(())
     }
 
+    pub fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().map(Server::pid).collect()
+    }
+
     /// The admin port of the first node.
     pub fn admin(&self) -> SocketAddr {
         self.admins[0]
@@ -362,6 +366,13 @@ fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Opti
 /// Sends a GET and returns the body. A status of 400 or more is an error.
 pub fn http_get(admin: SocketAddr, path: &str) -> Result<String, ureq::Error> {
     agent().get(format!("http://{admin}{path}")).call()?.body_mut().read_to_string()
+}
+
+/// The values of a metric of the node at `admin`, one for each set of labels.
+pub fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
+    let text = http_get(admin, "/metrics").unwrap_or_default();
+    let lines = text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
+    lines.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok()).collect()
 }
 
 fn agent() -> ureq::Agent {

@@ -104,8 +104,8 @@ pub fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
     Ok(kill_process(process, signal)?)
 }
 
-/// Polls `condition` every `interval`, and returns whether it became true. The last poll begins after `limit`, so that a
-/// stall of the caller does not fail the wait.
+/// Polls `condition` every `interval`, and returns whether it became true. The last poll begins after `limit`, so that
+/// a stall of the caller does not fail the wait.
 pub fn wait_until(limit: Duration, interval: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
     while began.elapsed() < limit {

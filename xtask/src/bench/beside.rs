@@ -4,49 +4,50 @@
 //! between them, and medians are reported.
 
 use std::path::Path;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::case::arguments_of;
+use super::harness::load_generator::Target;
+use super::harness::statistics::median;
+use super::harness::{Harness, say};
 use super::report::{Comparison, Report, Standing};
 use super::rondo::{Case, HOT_KEYS, ONE_NODE, three_nodes};
-use super::{BenchOptions, arguments_of, cluster, loadgen_at, loadgen_watching, median, say};
-use crate::proc::{json, output};
 use crate::servers::{Cluster, Server};
 
 /// The number of turns per server and case.
 const ROUNDS: usize = 15;
 /// Turns are short, so that all servers of a round see the same machine conditions.
-const TURN: [&str; 4] = ["--warmup=200ms", "--duration=600ms", "--json", "-"];
+const TURN: Duration = Duration::from_millis(600);
+const WARMUP: Duration = Duration::from_millis(200);
 
 /// A server or cluster that is compared.
 struct Contestant {
     name: String,
-    /// The load generator's flag for it, and its address.
-    target: [String; 2],
+    target: Target,
     pids: Vec<u32>,
-    is_redis: bool,
 }
 
 impl Contestant {
     fn of_cluster(name: String, cluster: &Cluster) -> Contestant {
-        let pids = cluster.nodes.iter().map(Server::pid).collect();
-        Contestant { name, target: ["--addr".to_owned(), cluster.addresses()], pids, is_redis: false }
+        Contestant { name, target: cluster.into(), pids: cluster.pids() }
     }
 
     fn of_redis(name: &str, redis: &Server) -> Contestant {
-        let target = ["--target".to_owned(), format!("redis://{}", redis.address)];
-        Contestant { name: name.to_owned(), target, pids: vec![redis.pid()], is_redis: true }
+        Contestant { name: name.to_owned(), target: Target::Redis(redis.address), pids: vec![redis.pid()] }
     }
 
-    fn target(&self) -> [&str; 2] {
-        [&self.target[0], &self.target[1]]
+    fn is_redis(&self) -> bool {
+        matches!(self.target, Target::Redis(_))
     }
 
     /// Runs one turn and returns the server's CPU per request, in microseconds.
-    fn take_turn(&self, case: &Case) -> Result<f64, String> {
-        let levels = if self.is_redis { String::new() } else { case.levels() };
+    fn take_turn(&self, harness: &Harness, case: &Case) -> Result<f64, String> {
+        let levels = if self.is_redis() { String::new() } else { case.levels() };
         let arguments = format!("{} {} {levels}", arguments_of(case.kind, case.depth), case.arguments());
-        let result = json(loadgen_watching(self.target(), &self.pids, &arguments).args(TURN))?;
+        let generator = harness.load_generator(self.target.clone(), case.keys).watching(self.pids.clone());
+        let result = generator.window(WARMUP, TURN, &arguments)?;
         let micros = result["server_cpu_micros_per_operation"].as_f64();
         micros.ok_or_else(|| format!("{} has answered nothing", self.name))
     }
@@ -59,7 +60,7 @@ const PEERS: [(&str, [&str; 2]); 2] = [
 ];
 
 /// Compares this version with the program at `other`.
-pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(other: &Path, harness: &Harness, report: &mut Report) -> Result<(), String> {
     let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
     let mut redis = Vec::new();
     for (program, names) in PEERS {
@@ -73,7 +74,7 @@ pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Res
         }
     }
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect::<Vec<_>>())] {
-        let (ours, theirs) = (cluster(nodes, &[])?, Cluster::start(other, nodes, &[])?);
+        let (ours, theirs) = (harness.cluster(nodes, &[])?, Cluster::start(other, nodes, &[])?);
         let mut contestants = vec![
             Contestant::of_cluster("this version".to_owned(), &ours),
             Contestant::of_cluster(other.display().to_string(), &theirs),
@@ -81,20 +82,20 @@ pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Res
         // Redis has no quorums, so it takes part only in the single-node cases.
         contestants.extend(redis.iter().filter(|_| nodes == 1).map(|(name, redis)| Contestant::of_redis(name, redis)));
         for contestant in &contestants {
-            output(&mut loadgen_at(contestant.target(), "load", &format!("--keys {HOT_KEYS}")))?;
+            harness.load_generator(contestant.target.clone(), HOT_KEYS).fill("")?;
         }
         for case in cases {
-            report.add_comparison(compare(&contestants, &case, options)?);
+            report.add_comparison(compare(&contestants, &case, harness)?);
         }
     }
     Ok(())
 }
 
-fn compare(contestants: &[Contestant], case: &Case, options: &BenchOptions) -> Result<Comparison, String> {
+fn compare(contestants: &[Contestant], case: &Case, harness: &Harness) -> Result<Comparison, String> {
     say(&format!("{}, depth {}", case.name, case.depth));
     // Redis would hold each new key in memory.
-    let contestants = || contestants.iter().filter(|contestant| !contestant.is_redis || case.keys_are_few());
-    let rounds = if options.quick { 1 } else { ROUNDS };
+    let contestants = || contestants.iter().filter(|contestant| !contestant.is_redis() || case.keys_are_few());
+    let rounds = if harness.is_quick { 1 } else { ROUNDS };
     let mut micros: Vec<Vec<f64>> = contestants().map(|_| Vec::new()).collect();
     for round in 0..rounds {
         let mut turns: Vec<_> = contestants().zip(0..).collect();
@@ -102,7 +103,7 @@ fn compare(contestants: &[Contestant], case: &Case, options: &BenchOptions) -> R
             turns.reverse();
         }
         for (contestant, place) in turns {
-            micros[place].push(contestant.take_turn(case)?);
+            micros[place].push(contestant.take_turn(harness, case)?);
         }
     }
     let standings = contestants().zip(&micros).map(|(contestant, theirs)| Standing {

@@ -5,9 +5,10 @@
 
 use serde_json::Value;
 
+use super::case::CONNECTIONS;
+use super::harness::load_generator::{Target, VALUE_BYTES};
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{BenchOptions, CONNECTIONS, VALUE_BYTES, cargo, cluster, dist, fill, load, load_at, loadgen_at, say};
-use crate::proc::output;
 use crate::servers::Server;
 
 const KEYS: u64 = 1_000;
@@ -18,20 +19,20 @@ const RATIO_MIN: f64 = 1.5;
 const CASES: [(&str, &str); 2] = [("gets", "--reads 1 -r one"), ("9 gets to 1 put", "--reads 0.9 -r one -w one")];
 
 /// Adds both peaks and their ratio.
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     // The fake server speaks the protocol and answers from memory.
-    cargo("build --profile dist --quiet --package rondo-fake-server")?;
-    let echo = Server::start(&dist("rondo-fake-server"), &[])?;
-    let address = echo.address.to_string();
-    output(&mut loadgen_at(["--addr", &address], "load", &format!("--keys {KEYS}")))?;
-    let cluster = cluster(1, &[])?;
-    fill(&cluster, KEYS, "")?;
+    let fake = Server::start(&harness.programs.other("rondo-fake-server", "--package rondo-fake-server")?, &[])?;
+    let on_fake = harness.load_generator(Target::Rondo(fake.address.to_string()), KEYS);
+    on_fake.fill("")?;
+    let cluster = harness.cluster(1, &[])?;
+    let on_shard = harness.load_generator(&cluster, KEYS).watching(cluster.pids());
+    on_shard.fill("")?;
     for (name, case) in CASES {
-        let arguments = format!("{case} --keys {KEYS} --connections {CONNECTIONS} --depth 16 --cpus 1");
+        let arguments = format!("{case} --connections {CONNECTIONS} --depth 16 --cpus 1");
         say(&format!("the load generator's peak, {name}"));
-        let own = load_at(["--addr", &address], &[], options.seconds(), &arguments)?;
+        let own = on_fake.measure(harness.seconds(), &arguments)?;
         say(&format!("a shard's peak, {name}"));
-        let shard = load(&cluster, options.seconds(), &arguments)?;
+        let shard = on_shard.measure(harness.seconds(), &arguments)?;
         let own_micros = number(&own["load_generator"]["cpu_micros_per_operation"])?;
         let shard_micros = number(&shard["server_cpu_micros_per_operation"])?;
         for (who, micros) in [("load generator", own_micros), ("one shard", shard_micros)] {

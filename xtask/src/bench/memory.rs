@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use rondo_protocol::wire::hello::ClientHello;
 
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{cluster, say};
 use crate::proc::resident_bytes;
 
 const IDLE_CONNECTIONS: usize = 5000;
 
 /// Adds resident memory of an idle node and of each idle connection.
-pub fn measure(report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     say("memory of an idle node");
-    let cluster = cluster(1, &[])?;
+    let cluster = harness.cluster(1, &[])?;
     let node = &cluster.nodes[0];
     let idle = resident_bytes(node.pid())?;
     let what = "resident memory of an idle node, 1 shard, caches empty";

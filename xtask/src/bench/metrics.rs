@@ -1,5 +1,6 @@
 //! Measures the cost of metrics: a scrape of a large node, its effect on requests, and per-request instrumentation.
 
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,8 +8,10 @@ use std::time::{Duration, Instant};
 use rondo_client::blocking::Client;
 use rondo_client::{Level, Options};
 
+use super::harness::statistics::{median_by, percentile};
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{BenchOptions, cargo, cluster, fill, say};
+use crate::proc::output;
 use crate::servers::Cluster;
 
 /// The number of shards for which the scrape budget is defined.
@@ -16,17 +19,18 @@ const SHARDS: usize = 16;
 const KEYS: u64 = 10_000;
 /// The pause between two scrapes: a thousandth of Prometheus's usual interval.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The program that measures the instrumentation: an example of `rondo-driver`.
+const MEASURING: &str = "examples/measuring";
 
 /// Reports the duration of a scrape, the latency that it adds to gets, and the cost of instrumenting a request.
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     // A node has at most one shard per core. With fewer than `SHARDS`, scale the time linearly, which overestimates it.
     let shards = thread::available_parallelism().map_or(1, usize::from).min(SHARDS);
-    let node = cluster(1, &[&format!("--shards={shards}")])?;
-    fill(&node, KEYS, "")?;
+    let node = harness.cluster(1, &[&format!("--shards={shards}")])?;
+    harness.load_generator(&node, KEYS).fill("")?;
     say("metrics: scrapes of a node that has nothing else to do");
-    let mut scrapes = (0..100).map(|_| scrape(&node)).collect::<Result<Vec<_>, _>>()?;
-    scrapes.sort_unstable();
-    let (median, bytes) = scrapes[scrapes.len() / 2];
+    let scrapes = (0..100).map(|_| scrape(&node)).collect::<Result<Vec<_>, _>>()?;
+    let (median, bytes) = median_by(scrapes, |(time, _)| millis(*time)).expect("there are scrapes");
     let of_all = millis(median) * SHARDS as f64 / shards as f64;
     report.add_amount(
         format!("a scrape of {SHARDS} shards ({shards} here: {} KiB)", bytes >> 10),
@@ -36,15 +40,28 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     );
 
     say("metrics: gets beside scrapes, and between them");
-    let [between, beside] = latencies(&node, Duration::from_secs(3 * options.seconds()))?;
-    for (name, share) in [("median", 0.5), ("p99", 0.99)] {
-        let [between, beside] = [&between, &beside].map(|times| millis(times[(times.len() as f64 * share) as usize]));
+    let [between, beside] = latencies(&node, Duration::from_secs(3 * harness.seconds()))?;
+    for (name, percent) in [("median", 50), ("p99", 99)] {
+        let [between, beside] = [&between, &beside].map(|times| percentile(times, percent).map_or(f64::NAN, millis));
         let what = format!("{name} of gets that begin during a scrape, against the others' ({between:.2} ms)");
         report.add_amount(what, beside - between, "ms later", Some(1.0));
     }
+    measure_counting(harness, report)
+}
 
+fn measure_counting(harness: &Harness, report: &mut Report) -> Result<(), String> {
+    let (programs, flags) = (&harness.programs, "--package rondo-driver --example measuring");
+    // A build would measure the code of the workspace, not that of the named program.
+    if programs.is_named && programs.beside_named(MEASURING).is_none() {
+        report.note(&format!(
+            "{MEASURING} is not beside the program of --rondo, so the cost of measuring a request is missing; \
+             `cargo build {flags}` with the same profile makes it"
+        ));
+        return Ok(());
+    }
     say("metrics: the counting itself");
-    let nanos = cargo("run --profile dist --quiet --package rondo-driver --example measuring")?;
+    let printed = output(&mut Command::new(programs.other(MEASURING, flags)?))?;
+    let nanos = String::from_utf8_lossy(&printed);
     let nanos = nanos.trim().parse().map_err(|error| format!("{nanos:?}: {error}"))?;
     report.add_amount("measuring a request, at most", nanos, "ns", Some(100.0));
     Ok(())

@@ -2,18 +2,19 @@
 
 use std::process::Command;
 
+use super::harness::load_generator::number;
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{BenchOptions, cluster, number, say};
 use crate::ports::free_address;
 use crate::proc::json;
 
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     let redis = free_address()?;
-    let cluster = cluster(1, &[&format!("--redis-listen={redis}")])?;
+    let cluster = harness.cluster(1, &[&format!("--redis-listen={redis}")])?;
     say("the Python clients");
     let mut script = Command::new("python3");
     script.arg("client/python/benches/beside_redis_py.py");
-    let rows = json(script.args([cluster.addresses(), redis.to_string(), options.seconds().to_string()]))?;
+    let rows = json(script.args([cluster.addresses(), redis.to_string(), harness.seconds().to_string()]))?;
     for row in rows.as_array().into_iter().flatten() {
         let name =
             format!("{}, {}", row["case"].as_str().unwrap_or_default(), row["client"].as_str().unwrap_or_default());

@@ -12,9 +12,12 @@ use http::Request;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
+use super::case::{CONNECTIONS, measure_case};
+use super::harness::load_generator::VALUE_BYTES;
+use super::harness::statistics::percentile;
+use super::harness::{Harness, say};
 use super::report::{Figure, Report};
-use super::{BenchOptions, CONNECTIONS, VALUE_BYTES, cluster, fill, measure_case, say};
-use crate::proc::{cpu_seconds, dist, output};
+use crate::proc::{cpu_seconds, output};
 use crate::servers::Etcd;
 
 /// The request handle of an HTTP/2 connection.
@@ -27,14 +30,14 @@ const DEPTH: usize = 8;
 const KEYSPACE: &str = "registers";
 
 /// Reports puts and gets for registers and strict quorums, puts for etcd, and their ratios.
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let [register_put, register_puts] = measure_own(options, report)?;
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
+    let [register_put, register_puts] = measure_own(harness, report)?;
     let Some(etcd) = Etcd::start()? else {
         report.note("etcd is not on this machine; its row is missing");
         return Ok(());
     };
     for (depth, own, load) in [(1, register_put, ""), (DEPTH, register_puts, ", 8 a connection")] {
-        let put = measure_etcd(&etcd, "put, etcd, three nodes", depth, options)?;
+        let put = measure_etcd(&etcd, "put, etcd, three nodes", depth, harness)?;
         let mut compare = |what: &str, value: f64, budget: f64| {
             report.add_amount(format!("{what} of a register's put to etcd's{load}"), value, "x", Some(budget));
         };
@@ -46,15 +49,16 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
 }
 
 /// Reports rondo's cases. Returns the figures for register puts at depth 1 and at [`DEPTH`].
-pub fn measure_own(options: &BenchOptions, report: &mut Report) -> Result<[Figure; 2], String> {
-    let cluster = cluster(3, &[])?;
-    let mut command = Command::new(dist("rondo"));
+pub fn measure_own(harness: &Harness, report: &mut Report) -> Result<[Figure; 2], String> {
+    let cluster = harness.cluster(3, &[])?;
+    let mut command = Command::new(&harness.programs.rondo);
     command.args(["keyspace", "create", KEYSPACE, "--policy", "register", "--admin", &cluster.admin().to_string()]);
     output(&mut command)?;
+    let generator = harness.load_generator(&cluster, KEYS).watching(cluster.pids());
     let mut measure = |name: &str, kind: &str, depth: usize, arguments: &str| -> Result<Figure, String> {
-        fill(&cluster, KEYS, arguments)?;
-        let arguments = format!("{arguments} --keys {KEYS} --connections {CONNECTIONS}");
-        measure_case(&cluster, options, report, (name, kind, depth), None, &arguments)
+        generator.fill(arguments)?;
+        let arguments = format!("{arguments} --connections {CONNECTIONS}");
+        measure_case(harness, &generator, report, (name, kind, depth), None, &arguments)
     };
     let (quorum, register) = ("--strict -r quorum -w quorum", format!("--keyspace {KEYSPACE}"));
     let quorum_put = measure("put, strict quorum, N=3", "put", 1, quorum)?;
@@ -74,9 +78,9 @@ fn ratio(one: Option<f64>, other: Option<f64>) -> f64 {
     one.unwrap_or(f64::NAN) / other.unwrap_or(f64::NAN)
 }
 
-fn measure_etcd(etcd: &Etcd, name: &str, depth: usize, options: &BenchOptions) -> Result<Figure, String> {
+fn measure_etcd(etcd: &Etcd, name: &str, depth: usize, harness: &Harness) -> Result<Figure, String> {
     say(name);
-    let duration = Duration::from_secs(options.seconds());
+    let duration = Duration::from_secs(harness.seconds());
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let spent = || etcd.nodes.iter().map(|node| cpu_seconds(node.pid())).sum::<Result<f64, _>>();
@@ -85,11 +89,9 @@ fn measure_etcd(etcd: &Etcd, name: &str, depth: usize, options: &BenchOptions) -
     let mut latencies = runtime.block_on(put_for(etcd, depth, duration))?;
     let cpu = spent()? - before;
     latencies.sort_unstable();
-    let at = |share: f64| {
-        latencies.get((latencies.len() as f64 * share) as usize).map(|latency| latency.as_secs_f64() * 1e6)
-    };
+    let at = |percent| percentile(&latencies, percent).map(|latency| latency.as_secs_f64() * 1e6);
     let figure = Figure::of_server(name, depth, cpu, latencies.len() as u64);
-    Ok(Figure { p50_micros: at(0.5), p99_micros: at(0.99), ..figure })
+    Ok(Figure { p50_micros: at(50), p99_micros: at(99), ..figure })
 }
 
 /// Sends puts over all connections for `duration` and returns their latencies.

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::harness::table::{Row, markdown};
+use super::harness::table::{Column, Row, line, markdown, table};
 use super::slo::row::{self, PhaseRow};
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -137,67 +137,95 @@ impl Report {
 
     /// Formats the report as Markdown.
     pub fn table(&self) -> String {
-        let mut table = String::new();
-        if !self.figures.is_empty() {
-            table += "| case | depth | server CPU/op | x echo | budget | operations | p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|\n";
-        }
-        for figure in &self.figures {
-            let ratio = self.echo_micros(figure.depth).filter(|echo| *echo > 0.0).map(|echo| figure.cpu_micros / echo);
-            table += &format!(
-                "| {} | {} | {:.2} us | {} | {} | {} | {} | {} |\n",
-                figure.case,
-                figure.depth,
-                figure.cpu_micros,
-                ratio.map_or_else(String::new, |ratio| format!("{ratio:.1}")),
-                micros(figure.budget_micros),
-                figure.operations,
-                micros(figure.p50_micros),
-                micros(figure.p99_micros),
-            );
-        }
-        table += &self.comparisons();
-        table += &row::markdown(&self.phases);
-        table += &markdown(&self.rows);
+        let mut text = self.figures() + &self.comparisons() + &row::markdown(&self.phases) + &markdown(&self.rows);
         if !self.amounts.is_empty() {
-            table += "\n| amount | measured | budget |\n|---|--:|--:|\n";
-        }
-        for amount in &self.amounts {
-            let budget = amount.budget.map_or_else(String::new, |budget| format!("{budget:.1} {}", amount.unit));
-            table += &format!("| {} | {:.1} {} | {budget} |\n", amount.what, amount.value, amount.unit);
+            text += &format!("\n{}", self.amounts());
         }
         for note in &self.notes {
-            table += &format!("\n{note}\n");
+            text += &format!("\n{note}\n");
         }
-        table
+        text
     }
-}
 
-impl Report {
+    fn figures(&self) -> String {
+        let numbers = ["depth", "server CPU/op", "x echo", "budget", "operations", "p50", "p99"].map(Column::Right);
+        let lines = self.figures.iter().map(|figure| {
+            let ratio = self.echo_micros(figure.depth).filter(|echo| *echo > 0.0).map(|echo| figure.cpu_micros / echo);
+            line([
+                figure.case.clone(),
+                figure.depth.to_string(),
+                format!("{:.2} us", figure.cpu_micros),
+                ratio.map_or_else(String::new, |ratio| format!("{ratio:.1}")),
+                micros(figure.budget_micros),
+                figure.operations.to_string(),
+                micros(figure.p50_micros),
+                micros(figure.p99_micros),
+            ])
+        });
+        table([Column::Left("case")].into_iter().chain(numbers), lines)
+    }
+
     /// Formats the comparisons: a column per server, with the ratio of this version's CPU to that server's.
     fn comparisons(&self) -> String {
         let Some(fullest) = self.comparisons.iter().max_by_key(|comparison| comparison.standings.len()) else {
             return String::new();
         };
-        let names: Vec<&str> = fullest.standings.iter().map(|standing| &*standing.name).collect();
-        let mut table = format!("| case | depth | {} |\n|---|--:|{}\n", names.join(" | "), "--:|".repeat(names.len()));
-        for Comparison { case, depth, standings } in &self.comparisons {
-            table += &format!("| {case} | {depth} |");
-            for (place, name) in names.iter().enumerate() {
-                let standing = standings.iter().find(|standing| standing.name == *name);
-                table += &match standing {
-                    None => "  |".to_owned(),
-                    Some(ours) if place == 0 => format!(" {:.2} us |", ours.cpu_micros),
-                    Some(Standing { cpu_micros, ours_to_theirs, .. }) => {
-                        format!(" {cpu_micros:.2} us (x {ours_to_theirs:.2}) |")
-                    }
-                };
-            }
-            table += "\n";
-        }
-        table
+        let names = || fullest.standings.iter().map(|standing| &*standing.name);
+        let lines = self.comparisons.iter().map(|Comparison { case, depth, standings }| {
+            let cell = |(place, name)| match standings.iter().find(|standing| standing.name == name) {
+                None => String::new(),
+                Some(ours) if place == 0 => format!("{:.2} us", ours.cpu_micros),
+                Some(Standing { cpu_micros, ours_to_theirs, .. }) => {
+                    format!("{cpu_micros:.2} us (x {ours_to_theirs:.2})")
+                }
+            };
+            line([(*case).to_owned(), depth.to_string()].into_iter().chain(names().enumerate().map(cell)))
+        });
+        table([Column::Left("case"), Column::Right("depth")].into_iter().chain(names().map(Column::Right)), lines)
+    }
+
+    fn amounts(&self) -> String {
+        let lines = self.amounts.iter().map(|Amount { what, value, unit, budget }| {
+            let with_unit = |value: f64| format!("{value:.1} {unit}");
+            line([what.clone(), with_unit(*value), budget.map_or_else(String::new, with_unit)])
+        });
+        table([Column::Left("amount"), Column::Right("measured"), Column::Right("budget")], lines)
     }
 }
 
 fn micros(value: Option<f64>) -> String {
     value.map_or_else(String::new, |value| format!("{value:.1} us"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_figure_has_its_table() {
+        let mut report = Report::default();
+        assert_eq!(report.table(), "");
+        report.add(Figure::of_server("kernel TCP echo", 1, 2.0, 1_000_000));
+        let standing = |name: &str| Standing { name: name.to_owned(), cpu_micros: 4.0, ours_to_theirs: 0.5 };
+        report.add_comparison(Comparison { case: "get", depth: 1, standings: vec![standing("a"), standing("b")] });
+        report.add_comparison(Comparison { case: "put", depth: 16, standings: vec![standing("a")] });
+        report.add_amount("memory", 20.0, "MiB", Some(64.0));
+        report.note("A note.");
+        let expected = [
+            "| case | depth | server CPU/op | x echo | budget | operations | p50 | p99 |",
+            "|---|--:|--:|--:|--:|--:|--:|--:|",
+            "| kernel TCP echo | 1 | 2.00 us | 1.0 |  | 1000000 |  |  |",
+            "| case | depth | a | b |",
+            "|---|--:|--:|--:|",
+            "| get | 1 | 4.00 us | 4.00 us (x 0.50) |",
+            "| put | 16 | 4.00 us |  |",
+            "",
+            "| amount | measured | budget |",
+            "|---|--:|--:|",
+            "| memory | 20.0 MiB | 64.0 MiB |",
+            "",
+            "A note.\n",
+        ];
+        assert_eq!(report.table(), expected.join("\n"));
+    }
 }

@@ -6,23 +6,26 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
+use super::case::{CONNECTIONS, converse_on_all, measure_case};
+use super::harness::load_generator::VALUE_BYTES;
+use super::harness::{Harness, say};
 use super::report::{Figure, Report};
-use super::{BenchOptions, CONNECTIONS, VALUE_BYTES, cluster, converse_on_all, fill, measure_case, say};
 use crate::proc::cpu_seconds;
 
 const KEYS: u64 = 1_000;
 
 /// Reports gets and puts on one node over both protocols.
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let cluster = cluster(1, &[])?;
-    fill(&cluster, KEYS, "")?;
-    let arguments = format!("-r one -w one --keys {KEYS} --connections {CONNECTIONS}");
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
+    let cluster = harness.cluster(1, &[])?;
+    let generator = harness.load_generator(&cluster, KEYS).watching(cluster.pids());
+    generator.fill("")?;
+    let arguments = format!("-r one -w one --connections {CONNECTIONS}");
     for (kind, method) in [("get", "GET"), ("put", "PUT")] {
         let case = (&*format!("{kind}, binary protocol"), kind, 1);
-        measure_case(&cluster, options, report, case, None, &arguments)?;
+        measure_case(harness, &generator, report, case, None, &arguments)?;
         say(&format!("{kind}, REST"));
         let (server, before) = (cluster.http, cpu_seconds(cluster.nodes[0].pid())?);
-        let done = converse_on_all(options.seconds(), move |client, ends| converse(server, method, client, ends))?;
+        let done = converse_on_all(harness.seconds(), move |client, ends| converse(server, method, client, ends))?;
         let spent = cpu_seconds(cluster.nodes[0].pid())? - before;
         report.add(Figure::of_server(&format!("{kind}, REST"), 1, spent, done));
     }

@@ -1,7 +1,8 @@
 //! The main rondo cases: load on one single-shard node, and on three.
 
+use super::case::{CONNECTIONS, DEPTHS, measure_case};
+use super::harness::Harness;
 use super::report::Report;
-use super::{BenchOptions, CONNECTIONS, DEPTHS, cluster, fill, measure_case};
 
 /// Few enough keys that all of them are cached and a checkpoint sees each once.
 pub const HOT_KEYS: u64 = 10_000;
@@ -17,7 +18,7 @@ pub struct Case {
     pub depth: usize,
     /// The consistency level.
     level: &'static str,
-    keys: u64,
+    pub keys: u64,
     connections: usize,
     budget_micros: Option<f64>,
 }
@@ -36,9 +37,9 @@ impl Case {
         self.keys == HOT_KEYS
     }
 
-    /// The load generator's arguments for keys and connections.
+    /// The load generator's arguments for the connections.
     pub fn arguments(&self) -> String {
-        format!("--keys {} --connections {}", self.keys, self.connections)
+        format!("--connections {}", self.connections)
     }
 
     /// The load generator's arguments for quorums, which apply only to rondo.
@@ -71,15 +72,16 @@ pub fn three_nodes() -> impl Iterator<Item = Case> {
 }
 
 /// Measures all cases, with one fresh cluster per cluster size.
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect())] {
-        let cluster = cluster(nodes, &[])?;
-        fill(&cluster, HOT_KEYS, "")?;
+        let cluster = harness.cluster(nodes, &[])?;
+        harness.load_generator(&cluster, HOT_KEYS).fill("")?;
         for case in cases {
             let arguments = format!("{} {}", case.arguments(), case.levels());
+            let generator = harness.load_generator(&cluster, case.keys).watching(cluster.pids());
             measure_case(
-                &cluster,
-                options,
+                harness,
+                &generator,
                 report,
                 (case.name, case.kind, case.depth),
                 case.budget_micros,

@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use super::{VALUE_BYTES, cluster, number, say};
+use super::harness::load_generator::{VALUE_BYTES, number};
+use super::harness::programs::{Profile, ProgramOptions, Programs};
+use super::harness::{Harness, say};
 use crate::proc::{cpu_seconds, written_bytes};
 use crate::servers::Cluster;
 
@@ -20,30 +22,23 @@ pub struct StorageOptions {
     /// Use less time and a tenth of the data: enough for a smoke test, too little to quote.
     #[arg(long)]
     quick: bool,
-}
-
-impl StorageOptions {
-    fn seconds(&self) -> u64 {
-        if self.quick { 2 } else { 10 }
-    }
-
-    fn recovery_keys(&self) -> u64 {
-        if self.quick { 100_000 } else { 1_000_000 }
-    }
+    #[command(flatten)]
+    programs: ProgramOptions,
 }
 
 /// Builds the optimised binaries, measures, prints Markdown tables.
 pub fn run(options: &StorageOptions) -> Result<(), String> {
-    super::build()?;
-    quiet_puts(options)?;
-    recovery::measure(options)
+    let programs = Programs::provide(&options.programs, Profile::Dist, true)?;
+    let harness = Harness { programs, beside: None, is_quick: options.quick };
+    quiet_puts(&harness)?;
+    recovery::measure(&harness)
 }
 
 /// Measures the cost of a durable put at a rate too low for group commit.
-fn quiet_puts(options: &StorageOptions) -> Result<(), String> {
-    let cluster = cluster(1, &[])?;
+fn quiet_puts(harness: &Harness) -> Result<(), String> {
+    let cluster = harness.cluster(1, &[])?;
     let idle = idle_share(&cluster)?;
-    let (result, bytes) = puts(&cluster, options, "--rate 100", 1)?;
+    let (result, bytes) = puts(harness, &cluster, "--rate 100", 1)?;
     println!(
         "100 puts/s: {bytes:.0} device bytes a put of {VALUE_BYTES} bytes, p50 {:.2} ms, p99.9 {:.2} ms; with nothing to do {:.1} % of a core",
         number(&result["put"], "p50_micros") / 1e3,
@@ -58,9 +53,9 @@ const PUTS: &str = r#"rondo_requests_total{shard="0",keyspace="default",operatio
 
 /// Puts new keys. Returns the load generator's result and the device bytes per put. The bytes include the warm-up, so
 /// they are divided by the node's count of all puts.
-fn puts(cluster: &Cluster, options: &StorageOptions, more: &str, connections: usize) -> Result<(Value, f64), String> {
+fn puts(harness: &Harness, cluster: &Cluster, more: &str, connections: usize) -> Result<(Value, f64), String> {
     let before = written_bytes(cluster.nodes[0].pid())?;
-    let result = load(cluster, options, &format!("--reads 0 --keys {MANY_KEYS} {more}"), connections)?;
+    let result = load(harness, cluster, &format!("--reads 0 {more}"), connections)?;
     let bytes = written_bytes(cluster.nodes[0].pid())?.saturating_sub(before) as f64;
     Ok((result, bytes / cluster.metric(PUTS).max(1.0)))
 }
@@ -74,9 +69,10 @@ fn idle_share(cluster: &Cluster) -> Result<f64, String> {
 }
 
 /// Runs a load on the node with `connections` connections, at depth 1, or 16 if a rate is given.
-fn load(cluster: &Cluster, options: &StorageOptions, what: &str, connections: usize) -> Result<Value, String> {
+fn load(harness: &Harness, cluster: &Cluster, what: &str, connections: usize) -> Result<Value, String> {
     say(&format!("{what} with {connections} connections"));
     let depth = if what.contains("--rate") { 16 } else { 1 };
     let arguments = format!("{what} --connections {connections} --depth {depth} -r one -w one");
-    super::load(cluster, options.seconds(), &arguments)
+    let generator = harness.load_generator(cluster, MANY_KEYS).watching(cluster.pids());
+    generator.measure(if harness.is_quick { 2 } else { 10 }, &arguments)
 }

@@ -6,27 +6,29 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
+use super::harness::load_generator::VALUE_BYTES;
+use super::harness::statistics::median;
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{BenchOptions, VALUE_BYTES, cluster, fill, median, say};
-use crate::proc::{dist, output};
+use crate::proc::output;
 
 const ROUNDS: usize = 3;
 const CASES: [&str; 4] = ["rondo-loadgen load", "import of CSV", "export", "import of the export"];
 
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let (keys, directory) = (20_000 * options.seconds(), tempfile::tempdir().map_err(|error| error.to_string())?);
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
+    let (keys, directory) = (20_000 * harness.seconds(), tempfile::tempdir().map_err(|error| error.to_string())?);
     write_table(&directory.path().join("rows.csv"), keys).map_err(|error| error.to_string())?;
-    let program = std::path::absolute(dist("rondo")).map_err(|error| error.to_string())?;
+    let program = std::path::absolute(&harness.programs.rondo).map_err(|error| error.to_string())?;
     let mut rates = CASES.map(|_| Vec::new());
     for _ in 0..ROUNDS {
         // Each load gets an empty cluster, and the export reads what the CSV import has stored.
         for cases in [&[0][..], &[1, 2], &[3]] {
-            let cluster = cluster(3, &[])?;
+            let cluster = harness.cluster(3, &[])?;
             for case in cases {
                 say(CASES[*case]);
                 let began = Instant::now();
                 match ["", "import rows.csv", "export --to rows.jsonl", "import rows.jsonl"][*case] {
-                    "" => fill(&cluster, keys, "")?,
+                    "" => harness.load_generator(&cluster, keys).fill("")?,
                     words => {
                         let mut command = Command::new(&program);
                         command.args(words.split(' ')).args(["--addr", &cluster.addresses()]).current_dir(&directory);

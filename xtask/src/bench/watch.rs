@@ -10,12 +10,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::big::series;
+use super::harness::load_generator::{VALUE_BYTES, number};
+use super::harness::statistics::percentile;
+use super::harness::{Harness, say};
 use super::registers::{connect, put, put_request};
 use super::report::Report;
-use super::{BenchOptions, VALUE_BYTES, cluster, fill, loadgen, number, say, window};
-use crate::proc::{cpu_seconds, json, resident_bytes};
-use crate::servers::{Cluster, Etcd};
+use crate::proc::{cpu_seconds, resident_bytes};
+use crate::servers::{Cluster, Etcd, series};
 
 type Measured<T> = Result<T, Box<dyn std::error::Error>>;
 
@@ -29,21 +30,21 @@ const RESUMED_KEYS: u64 = 1000;
 /// For each put, the time from its start and from its acknowledgement until its event.
 type Delays = Vec<(Duration, Duration)>;
 
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-    let cluster = cluster(3, &[])?;
+    let cluster = harness.cluster(3, &[])?;
     let measured = runtime.block_on(async {
         let client = Client::connect(&cluster.addresses().split(',').collect::<Vec<_>>()).await?;
-        measure_delays(&client, options, report).await?;
-        measure_idle(&cluster, &client, options, report).await?;
-        measure_feed(&cluster, &client, options, report).await
+        measure_delays(&client, harness, report).await?;
+        measure_idle(&cluster, &client, harness, report).await?;
+        measure_feed(&cluster, &client, harness, report).await
     });
     measured.map_err(|error| error.to_string())
 }
 
-async fn measure_delays(client: &Client, options: &BenchOptions, report: &mut Report) -> Measured<()> {
-    let (etcd, puts) = (Etcd::start()?, 40 * options.seconds() as usize);
+async fn measure_delays(client: &Client, harness: &Harness, report: &mut Report) -> Measured<()> {
+    let (etcd, puts) = (Etcd::start()?, 40 * harness.seconds() as usize);
     let mut all = [("watch", Delays::new()), ("feed", Delays::new()), ("etcd", Delays::new())];
     for _ in 0..ROUNDS {
         say("the delay of events");
@@ -58,7 +59,7 @@ async fn measure_delays(client: &Client, options: &BenchOptions, report: &mut Re
         for (since, mut times) in [("acknowledgement", from_reply), ("start", from_start)] {
             times.sort_unstable();
             for (share, percent) in [("median", 50), ("P99", 99)] {
-                let micros = times[times.len() * percent / 100].as_secs_f64() * 1e6;
+                let micros = percentile(&times, percent).expect("there are delays").as_secs_f64() * 1e6;
                 report.add_amount(
                     format!("{name}: from the {since} of a put to its event, {share}"),
                     micros,
@@ -138,7 +139,7 @@ fn watch_request() -> Bytes {
     framed.freeze()
 }
 
-async fn measure_idle(cluster: &Cluster, client: &Client, options: &BenchOptions, report: &mut Report) -> Measured<()> {
+async fn measure_idle(cluster: &Cluster, client: &Client, harness: &Harness, report: &mut Report) -> Measured<()> {
     say("idle watches");
     let pid = cluster.nodes[0].pid();
     let share_of_core = async |span: Duration| {
@@ -146,7 +147,7 @@ async fn measure_idle(cluster: &Cluster, client: &Client, options: &BenchOptions
         sleep(span).await;
         Ok::<_, String>(100.0 * (cpu_seconds(pid)? - before) / span.as_secs_f64())
     };
-    let without = share_of_core(Duration::from_secs(options.seconds())).await?;
+    let without = share_of_core(Duration::from_secs(harness.seconds())).await?;
     let (memory, mut tasks) = (resident_bytes(pid)?, JoinSet::new());
     for number in 0..IDLE_WATCHES {
         let mut watch = client.watch([format!("idle-{number}")], &Options::new());
@@ -165,16 +166,13 @@ async fn measure_idle(cluster: &Cluster, client: &Client, options: &BenchOptions
     Ok(())
 }
 
-async fn measure_feed(cluster: &Cluster, client: &Client, options: &BenchOptions, report: &mut Report) -> Measured<()> {
+async fn measure_feed(cluster: &Cluster, client: &Client, harness: &Harness, report: &mut Report) -> Measured<()> {
     say("the highest rate of puts");
-    fill(cluster, KEYS, "")?;
-    let puts = |more: String| {
-        let mut command = loadgen(cluster, "run", &format!("--reads 0 --keys {KEYS} --connections 16 {more}"));
-        command.args(window(options.seconds()));
-        command
-    };
-    let rate_of = |result: &serde_json::Value| number(&result["put"], "done") / options.seconds() as f64;
-    let highest = rate_of(&json(&mut puts("--depth 16".to_owned()))?);
+    let (generator, seconds) = (harness.load_generator(cluster, KEYS), harness.seconds());
+    generator.fill("")?;
+    let puts = move |more: &str| generator.measure(seconds, &format!("--reads 0 --connections 16 {more}"));
+    let rate_of = |result: &serde_json::Value| number(&result["put"], "done") / harness.seconds() as f64;
+    let highest = rate_of(&puts("--depth 16")?);
     report.add_amount("the highest rate of puts", highest, "a second", None);
 
     say("a feed at half of that");
@@ -183,8 +181,7 @@ async fn measure_feed(cluster: &Cluster, client: &Client, options: &BenchOptions
     sleep(Duration::from_secs(5)).await;
     let mut feed = client.feed(&FeedWanted::new().from_now(true), &Options::new());
     feed.next().await?;
-    let mut command = puts(format!("--rate {:.0}", highest / 2.0));
-    let load = std::thread::spawn(move || json(&mut command));
+    let load = std::thread::spawn(move || puts(&format!("--rate {:.0}", highest / 2.0)));
     let (mut events, mut lag, began) = (0.0, Duration::ZERO, Instant::now());
     while !load.is_finished() {
         match timeout(Duration::from_millis(100), feed.next()).await.ok().transpose()? {
@@ -201,8 +198,8 @@ async fn measure_feed(cluster: &Cluster, client: &Client, options: &BenchOptions
     say("a resume");
     sleep(Duration::from_secs(5)).await;
     let (cursor, _) = catch_up(client, None).await?;
-    fill(cluster, RESUMED_KEYS, "")?;
-    sleep(Duration::from_secs(6 * options.seconds())).await;
+    harness.load_generator(cluster, RESUMED_KEYS).fill("")?;
+    sleep(Duration::from_secs(6 * harness.seconds())).await;
     let scanned = || series(cluster.admin(), "rondo_feed_scanned_keys_total").into_iter().sum::<f64>();
     let (before, began) = (scanned(), Instant::now());
     let (_, events) = catch_up(client, Some(cursor)).await?;

@@ -8,14 +8,14 @@ use std::time::Instant;
 use rustix::fs::OFlags;
 use tempfile::NamedTempFile;
 
-use super::server::series;
-use super::{Setup, check_interrupt};
-use crate::bench::harness::load_generator::LoadGenerator;
+use super::Setup;
+use crate::bench::harness::interrupt::check_interrupt;
+use crate::bench::harness::load_generator::Target;
 use crate::bench::harness::process::{QUIET_FOR, Usage, settle};
+use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
-use crate::bench::{VALUE_BYTES, say};
-use crate::servers::{Cluster, Server, wait_within};
+use crate::servers::{Cluster, series, wait_within};
 
 /// Small caches: the nodes share one machine, and their data must not fit into its memory.
 const SETTINGS: &str = "cache-mib = 64\nfilter-mib = 256\n";
@@ -32,13 +32,13 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let settings = NamedTempFile::new().and_then(|file| fs::write(&file, SETTINGS).map(|()| file));
     let settings = settings.map_err(|error| format!("cannot write the settings: {error}"))?;
     let flags = [&format!("--config={}", settings.path().display()), "--redis-listen="];
-    let mut cluster = Cluster::start(&setup.harness.rondo, 3, &flags)?;
+    let mut cluster = Cluster::start(&setup.harness.programs.rondo, 3, &flags)?;
     measure_cluster(setup, &mut cluster, report).map_err(|error| cluster.with_logs(error))
 }
 
 fn measure_cluster(setup: &Setup<'_>, cluster: &mut Cluster, report: &mut Report) -> Result<(), String> {
-    let (keys, target) = (setup.options.cluster_keys, ["--addr".to_owned(), cluster.addresses()]);
-    let write = |keys| LoadGenerator::new(&setup.harness, target.clone(), keys, VALUE_BYTES).load();
+    let (keys, target) = (setup.options.cluster_keys, Target::from(&*cluster));
+    let write = |keys| setup.harness.load_generator(target.clone(), keys).load();
     say(&format!("three nodes: loading {keys} keys"));
     write(keys)?;
     calm_down(setup, cluster)?;
@@ -55,7 +55,7 @@ fn measure_cluster(setup: &Setup<'_>, cluster: &mut Cluster, report: &mut Report
 
     say("three nodes: a comparison after a few writes");
     write(FEW_WRITES.min(keys))?;
-    let others = &pids(cluster)[..VICTIM];
+    let others = &cluster.pids()[..VICTIM];
     let before = Usage::of(others)?;
     seconds_until_in_sync(setup, cluster, |cluster| cluster.restart_killed(VICTIM..VICTIM + 1).map(drop))?;
     let read = (Usage::of(others)?.read_bytes - before.read_bytes) / others.len() as f64;
@@ -76,14 +76,10 @@ fn measure_cluster(setup: &Setup<'_>, cluster: &mut Cluster, report: &mut Report
     Ok(())
 }
 
-fn pids(cluster: &Cluster) -> Vec<u32> {
-    cluster.nodes.iter().map(Server::pid).collect()
-}
-
 /// Waits until the nodes are in sync and their merges have settled.
 fn calm_down(setup: &Setup<'_>, cluster: &mut Cluster) -> Result<(), String> {
     seconds_until_in_sync(setup, cluster, |_| Ok(()))?;
-    settle(&pids(cluster), QUIET_FOR, setup.harness.wait_limit).map(drop)
+    settle(&cluster.pids(), QUIET_FOR, setup.resources.wait_limit).map(drop)
 }
 
 /// The time from the beginning of `disturb` until all nodes are in sync.
@@ -94,9 +90,9 @@ fn seconds_until_in_sync(
 ) -> Result<f64, String> {
     let began = Instant::now();
     disturb(cluster)?;
-    let pids = pids(cluster);
+    let pids = cluster.pids();
     let is_alive = || check_interrupt().and_then(|()| Usage::of(&pids)).map(drop);
-    wait_within("the repair", setup.harness.wait_limit, || is_alive().is_err() || cluster.is_in_sync())?;
+    wait_within("the repair", setup.resources.wait_limit, || is_alive().is_err() || cluster.is_in_sync())?;
     is_alive().map(|()| began.elapsed().as_secs_f64())
 }
 

@@ -12,15 +12,16 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::Setup;
-use super::server::{LimitedServer, series};
-use crate::bench::harness::OBJECT_OVERHEAD_BYTES;
-use crate::bench::harness::load_generator::{LoadGenerator, without_failures};
+use super::server::LimitedServer;
+use crate::bench::harness::load_generator::{LoadGenerator, VALUE_BYTES, number, without_failures};
 use crate::bench::harness::process::{Usage, settle};
+use crate::bench::harness::resources::OBJECT_OVERHEAD_BYTES;
+use crate::bench::harness::say;
+use crate::bench::harness::statistics::median;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
-use crate::bench::{VALUE_BYTES, number, say};
 use crate::proc::output;
-use crate::servers::{Cluster, Server, wait_within};
+use crate::servers::{Cluster, series, wait_within};
 
 /// Three clusters of three nodes.
 pub(super) const COPIES_ON_DISK: u64 = 9;
@@ -62,16 +63,17 @@ const UNKNOWN: Cost =
     Cost { device_reads: f64::NAN, cpu_micros: f64::NAN, cross_rack_bytes: f64::NAN, get_p99_millis: f64::NAN };
 
 pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
-    let (keys, rondo) = (keys(setup.harness.memory_mib), setup.harness.rondo.as_path());
+    let (keys, rondo) = (keys(setup.resources.memory_mib), setup.harness.programs.rondo.as_path());
     report.note(&format!(
         "`cost`: {} keys of 1 KB, {} MiB for each node.",
         grouped(keys as i64),
-        setup.harness.memory_mib
+        setup.resources.memory_mib
     ));
     let plain = Loaded::start(setup, rondo, (keys, true), false)?;
     let compressed = Loaded::start(setup, rondo, (keys, true), true)?;
     let loaded_at = Instant::now();
-    let other = setup.beside.map(|program| Loaded::start(setup, program, (keys, true), false)).transpose()?;
+    let other = setup.harness.beside.as_deref();
+    let other = other.map(|program| Loaded::start(setup, program, (keys, true), false)).transpose()?;
     let kvrocks = kvrocks_bytes(setup, keys / 8).inspect_err(|why| eprintln!("SKIPPED: Kvrocks: {why}")).ok();
     thread::sleep(CURSOR_TIME.saturating_sub(loaded_at.elapsed()));
 
@@ -147,11 +149,6 @@ fn in_turns(
     }))
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
-}
-
 impl Loaded {
     fn start(
         setup: &Setup<'_>,
@@ -160,25 +157,20 @@ impl Loaded {
         is_compressed: bool,
     ) -> Result<Loaded, String> {
         say(&format!("{}: loading {keys} keys{}", program.display(), if is_compressed { ", compressed" } else { "" }));
-        let cluster = Cluster::start_limited(program, 3, &["--redis-listen="], Some(setup.harness.memory_mib))?;
+        let cluster = Cluster::start_limited(program, 3, &["--redis-listen="], Some(setup.resources.memory_mib))?;
         cluster.wait_until_in_sync()?;
         if is_compressed {
             let admin = format!("--admin={}", cluster.admin());
             output(Command::new(program).args(["keyspace", "alter", "default", "--compression=zstd", &admin]))?;
         }
-        let target = ["--addr".to_owned(), cluster.addresses()];
-        let generator = LoadGenerator::new(&setup.harness, target, keys, VALUE_BYTES).with_json(is_json);
+        let generator = setup.harness.load_generator(&cluster, keys).with_json(is_json);
         let mut loaded = Loaded { cluster, generator, load_micros: 0.0 };
-        let before = Usage::of(&loaded.pids())?;
+        let before = Usage::of(&loaded.cluster.pids())?;
         loaded.generator.load().map_err(|error| loaded.cluster.with_logs(error))?;
-        wait_within("the repair", setup.harness.wait_limit, || loaded.cluster.is_in_sync())?;
-        settle(&loaded.pids(), QUIET_FOR, setup.harness.wait_limit)?;
-        loaded.load_micros = (Usage::of(&loaded.pids())?.cpu_micros - before.cpu_micros) / keys as f64;
+        wait_within("the repair", setup.resources.wait_limit, || loaded.cluster.is_in_sync())?;
+        settle(&loaded.cluster.pids(), QUIET_FOR, setup.resources.wait_limit)?;
+        loaded.load_micros = (Usage::of(&loaded.cluster.pids())?.cpu_micros - before.cpu_micros) / keys as f64;
         Ok(loaded)
-    }
-
-    fn pids(&self) -> Vec<u32> {
-        self.cluster.nodes.iter().map(Server::pid).collect()
     }
 
     /// The sum of a metric over all nodes.
@@ -198,12 +190,12 @@ impl Loaded {
             let looked_up = self.sum("rondo_store_device_reads_total") + self.sum("rondo_store_slow_lookups_total");
             (looked_up, self.sum("rondo_cross_rack_sent_bytes_total"))
         };
-        let (before, used) = (counters(), Usage::of(&self.pids())?);
+        let (before, used) = (counters(), Usage::of(&self.cluster.pids())?);
         let result: Value = match rate {
             Some(rate) => without_failures(self.generator.open_loop(reads, CONNECTIONS, setup.case_seconds, rate)?)?,
             None => self.generator.closed_loop(reads, CONNECTIONS, setup.case_seconds)?,
         };
-        let (cpu_micros, after) = (Usage::of(&self.pids())?.cpu_micros - used.cpu_micros, counters());
+        let (cpu_micros, after) = (Usage::of(&self.cluster.pids())?.cpu_micros - used.cpu_micros, counters());
         let done = number(&result, "done");
         Ok(Cost {
             device_reads: (after.0 - before.0) / done,
@@ -221,12 +213,12 @@ fn kvrocks_bytes(setup: &Setup<'_>, keys: u64) -> Result<f64, String> {
     output(Command::new(program).arg("--version"))?;
     let server = LimitedServer::kvrocks(
         program,
-        setup.harness.memory_mib.max(1024),
+        setup.resources.memory_mib.max(1024),
         "rocksdb.compression snappy\nrocksdb.compression_start_level 0\n",
     )?;
-    server.load_generator(setup, keys, VALUE_BYTES).with_json(true).load().map_err(|error| server.explain(&error))?;
+    server.load_generator(setup.harness, keys).with_json(true).load().map_err(|error| server.explain(&error))?;
     server.compact()?;
-    settle(&server.pids(), QUIET_FOR, setup.harness.wait_limit)?;
+    settle(&server.pids(), QUIET_FOR, setup.resources.wait_limit)?;
     let files = fs::read_dir(server.directory.path().join("data/db")).map_err(|error| error.to_string())?;
     let tables = files.flatten().filter(|file| file.path().extension().is_some_and(|kind| kind == "sst"));
     let sizes = tables.map(|file| file.metadata().map(|file| file.len()));

@@ -9,16 +9,15 @@ mod one_shard;
 mod scaling;
 mod server;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum, value_parser};
 
-pub(super) use server::series;
-
-use super::harness::{Harness, OBJECT_OVERHEAD_BYTES, check_interrupt};
+use super::harness::Harness;
+use super::harness::interrupt::check_interrupt;
+use super::harness::load_generator::VALUE_BYTES;
+use super::harness::resources::{OBJECT_OVERHEAD_BYTES, ResourceOptions, Resources};
 use super::report::Report;
-use super::{BenchOptions, VALUE_BYTES};
-use crate::proc::dist;
 
 /// The number of keys without `--keys`.
 const KEYS: u64 = 8_000_000;
@@ -98,9 +97,8 @@ impl BigOptions {
 /// The configuration shared by all parts.
 struct Setup<'a> {
     options: &'a BigOptions,
-    harness: Harness,
-    /// The program of another version.
-    beside: Option<&'a Path>,
+    harness: &'a Harness,
+    resources: Resources,
     /// The number of 1 KB keys for load, get, mix and job.
     keys: u64,
     case_seconds: u64,
@@ -108,14 +106,17 @@ struct Setup<'a> {
 }
 
 /// Adds the chosen rows. A part that fails does not prevent the later ones.
-pub fn measure(bench: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let options = &bench.big;
-    let shortened = |seconds: u64| if bench.quick { seconds / 10 } else { seconds }.max(1);
+pub fn measure(
+    harness: &Harness,
+    limits: &ResourceOptions,
+    options: &BigOptions,
+    report: &mut Report,
+) -> Result<(), String> {
+    let shortened = |seconds: u64| if harness.is_quick { seconds / 10 } else { seconds }.max(1);
     let (case_seconds, mix_seconds) = (shortened(options.case_seconds), shortened(options.mix_seconds));
-    let keys = bench.harness.keys.unwrap_or(KEYS);
-    let harness =
-        Harness::new(&bench.harness, dist("rondo"), options.disk_bytes_needed(keys, bench.harness.memory_mib))?;
-    let setup = Setup { options, harness, beside: bench.beside.as_deref(), keys, case_seconds, mix_seconds };
+    let keys = limits.keys.unwrap_or(KEYS);
+    let resources = Resources::new(limits, options.disk_bytes_needed(keys, limits.memory_mib))?;
+    let setup = Setup { options, harness, resources, keys, case_seconds, mix_seconds };
 
     type Part = fn(&Setup<'_>, &mut Report) -> Result<(), String>;
     let parts: [(bool, Part); 4] = [

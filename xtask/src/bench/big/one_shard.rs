@@ -7,12 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::server::LimitedServer;
-use super::{KEY_BYTES, OBJECT_OVERHEAD_BYTES, Rows, Setup};
-use crate::bench::harness::load_generator::LoadGenerator;
+use super::{KEY_BYTES, Rows, Setup};
+use crate::bench::harness::load_generator::{LoadGenerator, VALUE_BYTES, number};
 use crate::bench::harness::process::{QUIET_FOR, Usage, device_reads, settle};
+use crate::bench::harness::resources::OBJECT_OVERHEAD_BYTES;
+use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
-use crate::bench::{VALUE_BYTES, number, say};
 use crate::proc::output;
 
 const CONNECTIONS: usize = 64;
@@ -64,15 +65,15 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     }
 
     let settings = if options.wants(Rows::Job) { "" } else { "shards = 1\n" };
-    let mut server = LimitedServer::rondo(&setup.harness.rondo, setup.harness.memory_mib, settings)?;
+    let mut server = LimitedServer::rondo(&setup.harness.programs.rondo, setup.resources.memory_mib, settings)?;
     report.note(&format!(
         "{} keys of 1 KB, uniformly chosen; each server is limited to {} MiB. rondo has {} shard(s) and default settings, and syncs \
          each put before it answers. Device reads are those of the whole disk.",
         grouped(setup.keys as i64),
-        setup.harness.memory_mib,
+        setup.resources.memory_mib,
         server.series("rondo_cache_bytes").len(),
     ));
-    if setup.keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) < 8 * (setup.harness.memory_mib << 20) {
+    if setup.keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) < 8 * (setup.resources.memory_mib << 20) {
         report.note("**The data is less than eight times the memory**, so many gets are not cold.");
     }
     let mix_rate = options.mix_rate.or(theirs.mix.map(|mix| mix.rate));
@@ -91,10 +92,10 @@ fn measure_kvrocks(setup: &Setup<'_>, figures: &mut Figures, report: &mut Report
     }
     let version = output(Command::new(&program).arg("--version"))
         .map_err(|error| format!("{error}. conda-forge has the package kvrocks; --kvrocks names the program"))?;
-    let (version, cache) = (String::from_utf8_lossy(&version), setup.harness.memory_mib / 4);
+    let (version, cache) = (String::from_utf8_lossy(&version), setup.resources.memory_mib / 4);
     report.note(&format!("{}: block cache of {cache} MiB, no compression, puts are not synced.", version.trim()));
     // The values are random.
-    let server = LimitedServer::kvrocks(&program, setup.harness.memory_mib, "rocksdb.compression no\n")?;
+    let server = LimitedServer::kvrocks(&program, setup.resources.memory_mib, "rocksdb.compression no\n")?;
     let measured = measure_server(setup, ("Kvrocks", &server), figures, |highest| options.mix_rate.unwrap_or(highest));
     measured.map_err(|error| server.explain(&error))
 }
@@ -108,7 +109,7 @@ fn measure_server(
     mix_rate: impl Fn(u64) -> u64,
 ) -> Result<(), String> {
     let options = setup.options;
-    let generator = server.load_generator(setup, setup.keys, VALUE_BYTES);
+    let generator = server.load_generator(setup.harness, setup.keys);
     say(&format!("{name}: loading {} keys", setup.keys));
     if options.rows == [Rows::Job] {
         return generator.load().map(drop);
@@ -135,7 +136,7 @@ fn load(setup: &Setup<'_>, server: &LimitedServer, generator: &LoadGenerator) ->
     generator.load()?;
     let rate = keys / began.elapsed().as_secs_f64();
     say(&format!("the time until merges have settled, after a load at {rate:.0} keys a second"));
-    let settled_rate = keys / (settle(&server.pids(), QUIET_FOR, setup.harness.wait_limit)? - began).as_secs_f64();
+    let settled_rate = keys / (settle(&server.pids(), QUIET_FOR, setup.resources.wait_limit)? - began).as_secs_f64();
     let bytes = keys * (KEY_BYTES + VALUE_BYTES) as f64;
     let written = Usage::of(&server.pids())?.written_bytes / bytes;
     let by_store = server.series("rondo_store_written_bytes_total").into_iter().reduce(|sum, bytes| sum + bytes);
@@ -196,7 +197,7 @@ fn add_rows(setup: &Setup<'_>, ours: &Figures, theirs: &Figures, report: &mut Re
 /// Kills the node in the middle of a mix, starts it again, and verifies every key.
 fn crash(setup: &Setup<'_>, server: &mut LimitedServer, report: &mut Report) -> Result<(), String> {
     say("rondo: kill -9 during the mix");
-    let generator = server.load_generator(setup, setup.keys, VALUE_BYTES);
+    let generator = server.load_generator(setup.harness, setup.keys);
     let record = server.directory.path().join("acknowledged");
     let peak = crate::proc::number(server.pids()[0], "status", "VmHWM:")? as f64 / 1024.0;
     let bound = server.series("rondo_memory_bound_bytes").iter().sum::<f64>() / f64::from(1 << 20);

@@ -2,10 +2,11 @@
 
 use super::server::LimitedServer;
 use super::{SMALL_VALUE_BYTES, Setup};
+use crate::bench::harness::load_generator::number;
 use crate::bench::harness::process::{QUIET_FOR, Usage, settle};
+use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
-use crate::bench::{number, say};
 
 const CONNECTIONS: usize = 64;
 /// So small that nearly all gets are cold at both sizes.
@@ -25,7 +26,8 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let (few_keys, many_keys) = (setup.options.scaling_keys, 10 * setup.options.scaling_keys);
     let filter_mib = (many_keys * FILTER_BYTES_A_KEY).div_ceil(1 << 20).max(16);
     let settings = format!("shards = 1\ncache-mib = {CACHE_MIB}\nfilter-mib = {filter_mib}\n");
-    let mut server = LimitedServer::rondo(&setup.harness.rondo, setup.harness.memory_mib + filter_mib, &settings)?;
+    let mut server =
+        LimitedServer::rondo(&setup.harness.programs.rondo, setup.resources.memory_mib + filter_mib, &settings)?;
     let mut costs_at = |keys| costs(setup, &mut server, keys).map_err(|error| server.explain(&error));
     let (few, many) = (costs_at(few_keys)?, costs_at(many_keys)?);
 
@@ -44,13 +46,13 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
 
 fn costs(setup: &Setup<'_>, server: &mut LimitedServer, keys: u64) -> Result<Costs, String> {
     say(&format!("scaling: loading {keys} keys"));
-    let generator = server.load_generator(setup, keys, SMALL_VALUE_BYTES);
+    let generator = server.load_generator(setup.harness, keys).with_value_bytes(SMALL_VALUE_BYTES);
     generator.load()?;
-    settle(&server.pids(), QUIET_FOR, setup.harness.wait_limit)?;
+    settle(&server.pids(), QUIET_FOR, setup.resources.wait_limit)?;
     // Restart, so that memory that the allocator retains from the load is not counted.
     server.kill_and_restart()?;
     let pids = server.pids();
-    settle(&pids, QUIET_FOR, setup.harness.wait_limit)?;
+    settle(&pids, QUIET_FOR, setup.resources.wait_limit)?;
     let variable: f64 = ["rondo_memtable_bytes", "rondo_cache_bytes"].iter().flat_map(|name| server.series(name)).sum();
     let memory_bytes = (crate::proc::number(pids[0], "status", "RssAnon:")? << 10) as f64 - variable;
 
@@ -59,7 +61,7 @@ fn costs(setup: &Setup<'_>, server: &mut LimitedServer, keys: u64) -> Result<Cos
     let gets = number(&generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds)?, "done");
     let after_gets = Usage::of(&pids)?;
     let puts = number(&generator.closed_loop(0.0, CONNECTIONS, setup.case_seconds)?, "done");
-    settle(&pids, QUIET_FOR, setup.harness.wait_limit)?;
+    settle(&pids, QUIET_FOR, setup.resources.wait_limit)?;
     let put_micros = (Usage::of(&pids)?.cpu_micros - after_gets.cpu_micros) / puts;
     Ok(Costs { get_micros: (after_gets.cpu_micros - at_start.cpu_micros) / gets, put_micros, memory_bytes })
 }

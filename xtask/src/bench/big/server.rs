@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use rondo_test_common::launcher::Log;
 use tempfile::TempDir;
 
-use super::{Setup, check_interrupt};
-use crate::bench::harness::load_generator::LoadGenerator;
+use crate::bench::harness::Harness;
+use crate::bench::harness::interrupt::check_interrupt;
+use crate::bench::harness::load_generator::{LoadGenerator, Target};
 use crate::bench::harness::process::Usage;
 use crate::ports::free_address;
-use crate::servers::{MemoryGroup, QUOTED_LOG_LINES, Server, http_get, spawn, wait_within};
+use crate::servers::{MemoryGroup, QUOTED_LOG_LINES, Server, http_get, series, spawn, wait_within};
 
 const READY_WITHIN: Duration = Duration::from_secs(600);
 
@@ -74,12 +75,12 @@ impl LimitedServer {
         [self.process.pid()]
     }
 
-    pub(super) fn load_generator(&self, setup: &Setup<'_>, keys: u64, value_bytes: usize) -> LoadGenerator {
+    pub(super) fn load_generator(&self, harness: &Harness, keys: u64) -> LoadGenerator {
         let target = match self.admin {
-            Some(_) => ["--addr".to_owned(), self.process.address.to_string()],
-            None => ["--target".to_owned(), format!("redis://{}", self.process.address)],
+            Some(_) => Target::Rondo(self.process.address.to_string()),
+            None => Target::Redis(self.process.address),
         };
-        LoadGenerator::new(&setup.harness, target, keys, value_bytes)
+        harness.load_generator(target, keys)
     }
 
     /// The values of one of rondo's metrics. Empty for Kvrocks.
@@ -121,13 +122,6 @@ impl LimitedServer {
         let waited = wait_within("the server", READY_WITHIN, || is_alive().is_err() || is_ready());
         waited.and_then(|()| is_alive()).map_err(|error| self.explain(&error))
     }
-}
-
-/// The values of a metric of the node at `admin`, one for each set of labels.
-pub fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
-    let text = http_get(admin, "/metrics").unwrap_or_default();
-    let lines = text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
-    lines.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok()).collect()
 }
 
 /// The first bytes of the reply to a Redis command.

@@ -13,12 +13,12 @@ use std::{fs, thread};
 use rondo_test_common::launcher::Process;
 
 use super::harness::process::Usage;
+use super::harness::statistics::median;
 use super::harness::table::{Goal, Row};
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{BenchOptions, median, say};
 use crate::ports::free_address;
-use crate::proc::{dist, output};
-use crate::servers::Cluster;
+use crate::proc::output;
 
 const SOURCES: &str = "xtask/src/bench/clients";
 /// The directory in which Debian installs Go libraries.
@@ -51,18 +51,18 @@ struct Turn {
     cpu_micros: f64,
 }
 
-pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, jedis: Option<&str>, report: &mut Report) -> Result<(), String> {
     let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let contests = [build_go(directory.path())?, build_java(directory.path(), options.jedis.as_deref())?];
-    if options.jedis.is_none() {
+    let contests = [build_go(directory.path())?, build_java(directory.path(), jedis)?];
+    if jedis.is_none() {
         report.note("Java has no Redis client to compare with: name one with --jedis");
     }
-    let (rondo, redis) = (options.harness.rondo.clone().unwrap_or_else(|| dist("rondo")), free_address()?);
-    let cluster = Cluster::start(&rondo, 1, &[&format!("--redis-listen={redis}"), "--unready-seconds=0"])?;
+    let redis = free_address()?;
+    let cluster = harness.cluster(1, &[&format!("--redis-listen={redis}")])?;
     for mut contest in contests {
         let mut program = Program::start(contest.command.args([cluster.addresses(), redis.to_string()]))?;
         for callers in CALLERS {
-            contest.compare(&mut program, callers, options.seconds() * 75, report)?;
+            contest.compare(&mut program, callers, harness.seconds() * 75, report)?;
         }
     }
     Ok(())

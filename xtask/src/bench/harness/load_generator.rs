@@ -1,5 +1,6 @@
 //! Runs the load generator against one target.
 
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -9,21 +10,52 @@ use rondo_test_common::launcher::Process;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Harness, check_interrupt};
-use crate::bench::number;
+use super::interrupt::check_interrupt;
+use crate::proc::{json, output};
+use crate::servers::Cluster;
+
+/// The size of each value, in bytes, unless a benchmark chooses another.
+pub const VALUE_BYTES: usize = 1024;
+/// The time before a usual measurement.
+const WARMUP: Duration = Duration::from_secs(1);
+
+/// The servers that get the load.
+#[derive(Clone)]
+pub enum Target {
+    /// The client addresses of nodes, separated by commas.
+    Rondo(String),
+    Redis(SocketAddr),
+}
+
+impl From<&Cluster> for Target {
+    fn from(cluster: &Cluster) -> Target {
+        Target::Rondo(cluster.addresses())
+    }
+}
 
 pub struct LoadGenerator {
     program: PathBuf,
-    /// The flag that names the target, and its value.
-    target: [String; 2],
+    target: Target,
     keys: u64,
     value_bytes: usize,
     is_json: bool,
+    /// The processes whose CPU [`LoadGenerator::window`] measures too.
+    server_pids: Vec<u32>,
 }
 
 impl LoadGenerator {
-    pub fn new(harness: &Harness, target: [String; 2], keys: u64, value_bytes: usize) -> LoadGenerator {
-        LoadGenerator { program: harness.loadgen.clone(), target, keys, value_bytes, is_json: false }
+    pub fn new(program: &Path, target: Target, keys: u64) -> LoadGenerator {
+        let program = program.to_owned();
+        LoadGenerator { program, target, keys, value_bytes: VALUE_BYTES, is_json: false, server_pids: Vec::new() }
+    }
+
+    pub fn with_value_bytes(self, value_bytes: usize) -> LoadGenerator {
+        LoadGenerator { value_bytes, ..self }
+    }
+
+    /// Adds the CPU of these processes to the results of [`LoadGenerator::measure`].
+    pub fn watching(self, server_pids: Vec<u32>) -> LoadGenerator {
+        LoadGenerator { server_pids, ..self }
     }
 
     /// Makes the values JSON records, which compress.
@@ -31,10 +63,28 @@ impl LoadGenerator {
         LoadGenerator { is_json, ..self }
     }
 
+    /// Writes each key once, with further `arguments`.
+    pub fn fill(&self, arguments: &str) -> Result<(), String> {
+        output(self.writing("load").args(arguments.split_whitespace())).map(drop)
+    }
+
+    /// Runs the load of `arguments` for a warm-up and some seconds, and returns what the load generator measured. Fails
+    /// if the load generator does.
+    pub fn measure(&self, seconds: u64, arguments: &str) -> Result<Value, String> {
+        self.window(WARMUP, Duration::from_secs(seconds), arguments)
+    }
+
+    /// Like [`LoadGenerator::measure`], with other times. Each call draws the same keys.
+    pub fn window(&self, warmup: Duration, duration: Duration, arguments: &str) -> Result<Value, String> {
+        let mut command = self.writing("run");
+        command.args(arguments.split_whitespace()).args(time_flags(warmup, duration));
+        json(command.args(self.server_pids.iter().map(|pid| format!("--server-pid={pid}"))))
+    }
+
     /// Writes each key once, to all its replicas, so that the slowest one leaves no work to repair.
     pub fn load(&self) -> Result<Value, String> {
         let mut command = self.writing("load");
-        if self.target[0] == "--addr" {
+        if matches!(self.target, Target::Rondo(_)) {
             command.arg("--w=all");
         }
         without_failures(result_of(command.args(["--connections=16", "--depth=32", "--retry-for=120s"]))?)
@@ -73,8 +123,7 @@ impl LoadGenerator {
     /// The command `run`, with this share of gets.
     pub fn run(&self, reads: f64, warmup: Duration, duration: Duration) -> Command {
         let mut command = self.seeded("run");
-        let [warmup, duration] = [warmup, duration].map(|time| time.as_millis());
-        command.args([format!("--reads={reads}"), format!("--warmup={warmup}ms"), format!("--duration={duration}ms")]);
+        command.arg(format!("--reads={reads}")).args(time_flags(warmup, duration));
         command
     }
 
@@ -94,10 +143,18 @@ impl LoadGenerator {
 
     pub fn command(&self, verb: &str) -> Command {
         let mut command = Command::new(&self.program);
-        command.arg(verb).args(&self.target).args(["--quiet", "--json=-", &format!("--keys={}", self.keys)]);
+        let target = match &self.target {
+            Target::Rondo(addresses) => ["--addr".to_owned(), addresses.clone()],
+            Target::Redis(address) => ["--target".to_owned(), format!("redis://{address}")],
+        };
+        command.arg(verb).args(target).args(["--quiet", "--json=-", &format!("--keys={}", self.keys)]);
         command.env_remove("RONDO_ADDR");
         command
     }
+}
+
+fn time_flags(warmup: Duration, duration: Duration) -> [String; 2] {
+    [format!("--warmup={}ms", warmup.as_millis()), format!("--duration={}ms", duration.as_millis())]
 }
 
 /// A program that runs beside the benchmark. It is killed on drop.
@@ -139,6 +196,11 @@ pub fn result_of(command: &mut Command) -> Result<Value, String> {
 
 fn parse(output: &Output) -> Result<Value, String> {
     serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// A numeric field of the load generator's result; NaN if it was not measured.
+pub fn number(value: &Value, field: &str) -> f64 {
+    value[field].as_f64().unwrap_or(f64::NAN)
 }
 
 pub fn without_failures(result: Value) -> Result<Value, String> {

@@ -7,7 +7,7 @@ use std::{fs, thread};
 
 use rustix::fs::{major, minor};
 
-use super::check_interrupt;
+use super::interrupt::check_interrupt;
 use crate::proc::number;
 
 /// The idle time after which a server has settled and its metrics are current: rondo publishes its store sizes every

@@ -1,4 +1,4 @@
-//! The rows of the benchmark, with their goals, as a Markdown table.
+//! Markdown tables, and the rows that compare a figure with its goal.
 
 use serde::Serialize;
 
@@ -38,7 +38,7 @@ impl Row {
         let kvrocks = has_kvrocks.then(|| self.kvrocks.map(|amount| self.amount(amount)).unwrap_or_default());
         let goal = self.goal.map(|goal| self.verdict(goal)).unwrap_or_default();
         let cells = [Some(self.what.clone()), Some(self.amount(self.rondo)), kvrocks, Some(goal)];
-        format!("| {} |", cells.into_iter().flatten().collect::<Vec<_>>().join(" | "))
+        line(cells.into_iter().flatten())
     }
 
     pub fn has_kvrocks(&self) -> bool {
@@ -76,13 +76,39 @@ impl Row {
 /// Formats the rows as a Markdown table; an empty string if there are none.
 pub fn markdown(rows: &[Row]) -> String {
     let has_kvrocks = rows.iter().any(Row::has_kvrocks);
-    let head = if has_kvrocks {
-        "| | rondo | Kvrocks | goal |\n|---|--:|--:|---|"
-    } else {
-        "| | rondo | goal |\n|---|--:|---|"
-    };
-    let lines = rows.iter().map(|row| row.line(has_kvrocks));
-    rows.first().map(|_| head.to_owned()).into_iter().chain(lines).map(|line| line + "\n").collect()
+    let kvrocks = has_kvrocks.then_some(Column::Right("Kvrocks"));
+    let columns = [Column::Left(""), Column::Right("rondo")].into_iter().chain(kvrocks).chain([Column::Left("goal")]);
+    table(columns, rows.iter().map(|row| row.line(has_kvrocks)))
+}
+
+/// The title of a column, and the side to which its cells are aligned.
+#[derive(Clone, Copy)]
+pub enum Column<'a> {
+    Left(&'a str),
+    Right(&'a str),
+}
+
+/// Formats a table from its columns and its lines; an empty string if there are no lines.
+pub fn table<'a>(columns: impl IntoIterator<Item = Column<'a>>, lines: impl Iterator<Item = String>) -> String {
+    let body: String = lines.map(|line| line + "\n").collect();
+    if body.is_empty() {
+        return body;
+    }
+    let (mut head, mut rule) = ("|".to_owned(), "|".to_owned());
+    for column in columns {
+        let (title, dashes) = match column {
+            Column::Left(title) => (title, "---|"),
+            Column::Right(title) => (title, "--:|"),
+        };
+        head += &if title.is_empty() { " |".to_owned() } else { format!(" {title} |") };
+        rule += dashes;
+    }
+    format!("{head}\n{rule}\n{body}")
+}
+
+/// Formats one line of a table, without a line break.
+pub fn line(cells: impl IntoIterator<Item = String>) -> String {
+    format!("| {} |", cells.into_iter().collect::<Vec<_>>().join(" | "))
 }
 
 /// Formats a number with thousands separators.

@@ -11,15 +11,13 @@ use rustix::process::Signal;
 
 use super::picture::Band;
 use super::row::{PhaseRow, Tails};
-use super::{NODES, Phase, Run, VICTIM, pause, wait_for};
-use crate::bench::harness::load_generator::{Background, LoadGenerator};
+use super::scenario::{NODES, READS};
+use super::{Phase, Run, VICTIM, pause, wait_for};
+use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
 use crate::bench::report::Report;
-use crate::bench::{VALUE_BYTES, number};
 use crate::proc::output;
 
-/// The share of gets.
-pub(super) const READS: f64 = 0.9;
 /// The key prefixes of the main load and of the client that loads new keys.
 pub(super) const PREFIXES: [&str; 2] = ["key-", "new-"];
 /// The time in which the client opens its connections and learns the usual latency. It is not measured.
@@ -48,7 +46,7 @@ impl Run<'_> {
     ) -> Result<(), String> {
         let rate = self.fixed_rate(report)?;
         let time = if phase == Phase::Steady { self.steady_time } else { self.phase_time };
-        let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.harness.wait_limit))?;
+        let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.resources.wait_limit))?;
         pause(EVENT_AFTER)?;
         let (began, event_at) = (Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default());
         let remark = event(self);
@@ -108,7 +106,7 @@ impl Run<'_> {
 
     pub(super) fn backup(&mut self) -> Result<String, String> {
         let place = self.cluster.directory.path().join(BACKUP);
-        self.job(&["backup", "create", &format!("--to={}", place.display())], self.harness.wait_limit)
+        self.job(&["backup", "create", &format!("--to={}", place.display())], self.resources.wait_limit)
     }
 
     /// Runs a command that follows a job of the first node, and cancels it after `limit`.
@@ -129,9 +127,8 @@ impl Run<'_> {
     }
 
     pub(super) fn ingest(&mut self) -> Result<String, String> {
-        let target = ["--addr".to_owned(), self.cluster.addresses()];
         // More keys than it can write in the phase.
-        let mut load = LoadGenerator::new(self.harness, target, 1 << 32, VALUE_BYTES).writing("load");
+        let mut load = self.harness.load_generator(&self.cluster, 1 << 32).writing("load");
         load.args(["--connections=6", "--depth=64", "--prefix", PREFIXES[1], "--record"]).arg(self.record(PREFIXES[1]));
         self.beside_second_client(&mut load, "puts")
     }
@@ -150,7 +147,7 @@ impl Run<'_> {
         fs::rename(&data, lost).map_err(|error| format!("{}: {error}", data.display()))?;
         self.cluster.start_again(VICTIM)?;
         // A cluster that was not in sync before may never be.
-        self.until_in_sync(if self.began_in_sync { self.harness.wait_limit } else { self.short_wait() })
+        self.until_in_sync(if self.began_in_sync { self.resources.wait_limit } else { self.short_wait() })
     }
 
     pub(super) fn join(&mut self) -> Result<String, String> {
@@ -174,7 +171,7 @@ impl Run<'_> {
             return Err(refusal);
         }
         let began = Instant::now();
-        let have_moved = wait_for(self.harness.wait_limit, || self.cluster.is_ring_settled())?;
+        let have_moved = wait_for(self.resources.wait_limit, || self.cluster.is_ring_settled())?;
         let seconds = began.elapsed().as_secs_f64();
         Ok(if have_moved {
             format!("keys moved in {seconds:.0} s")

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::events::{PREFIXES, READS};
+use super::events::PREFIXES;
+use super::scenario::READS;
 use super::{Phase, Run, VICTIM, start_cluster};
-use crate::bench::harness::Harness;
-use crate::bench::harness::load_generator::{LoadGenerator, result_of, without_failures};
+use crate::bench::harness::load_generator::{LoadGenerator, number, result_of, without_failures};
+use crate::bench::harness::resources::Resources;
 use crate::bench::harness::table::{Goal, Row, grouped};
+use crate::bench::harness::{Harness, say};
 use crate::bench::report::Report;
-use crate::bench::{VALUE_BYTES, number, say};
 use crate::servers::Server;
 
 /// The longest measurement of a highest rate.
@@ -74,9 +75,9 @@ impl Run<'_> {
     }
 
     pub(super) fn away(&mut self, report: &mut Report) -> Result<(), String> {
-        let (puts, target) = (self.away_puts, ["--addr".to_owned(), self.cluster.addresses()]);
+        let puts = self.away_puts;
         self.cluster.nodes[VICTIM].kill();
-        let written = load(&LoadGenerator::new(self.harness, target, puts, VALUE_BYTES));
+        let written = load(&self.harness.load_generator(&self.cluster, puts));
         self.cluster.start_again(VICTIM)?;
         let written = written?;
         self.keep("away", &written);
@@ -114,8 +115,8 @@ impl Run<'_> {
     /// Waits until the nodes are in sync, and returns the row with that time. If the wait ends first, the row has its
     /// length, which can miss the goal but cannot meet it.
     fn time_until_in_sync(&self, what: &str, seconds_max: f64) -> Result<Row, String> {
-        let (goal, waited) = (Goal::AtMost(seconds_max), self.harness.wait_limit.as_secs_f64());
-        if let Some(time) = self.wait_until_in_sync(self.harness.wait_limit)? {
+        let (goal, waited) = (Goal::AtMost(seconds_max), self.resources.wait_limit.as_secs_f64());
+        if let Some(time) = self.wait_until_in_sync(self.resources.wait_limit)? {
             return Ok(Row::new(what, time.as_secs_f64(), "s").with_goal(goal));
         }
         let row = Row::new(format!("{what}: **more than**"), waited, "s");
@@ -126,13 +127,14 @@ impl Run<'_> {
 /// Loads as many keys into a cluster of another program, and compares its rate with `ours`.
 pub(super) fn load_beside(
     harness: &Harness,
+    resources: &Resources,
     program: &Path,
     keys: u64,
     ours: f64,
     report: &mut Report,
 ) -> Result<(), String> {
     say(&format!("the same load on {}", program.display()));
-    let (mut cluster, generator) = start_cluster(harness, program, keys)?;
+    let (mut cluster, generator) = start_cluster(harness, resources, program, keys)?;
     let result = load(&generator).map_err(|error| cluster.with_logs(error));
     cluster.nodes.iter_mut().for_each(Server::kill);
     let result = result?;

@@ -15,6 +15,7 @@ mod full_rate;
 mod phase;
 mod picture;
 pub mod row;
+mod scenario;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,19 +26,20 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum, value_parser};
 use serde_json::Value;
 
-use super::harness::load_generator::LoadGenerator;
+use super::harness::interrupt::check_interrupt;
+use super::harness::load_generator::{LoadGenerator, VALUE_BYTES};
 use super::harness::process::settle;
+use super::harness::resources::{OBJECT_OVERHEAD_BYTES, ResourceOptions, Resources};
 use super::harness::table::grouped;
-use super::harness::{Harness, OBJECT_OVERHEAD_BYTES, check_interrupt};
+use super::harness::{Harness, say};
 use super::report::Report;
-use super::{BenchOptions, VALUE_BYTES, say};
-use crate::proc::{release, target};
+use crate::proc::target;
 use crate::servers::{Cluster, Server};
 use phase::Phase;
 use picture::Band;
 use row::Tails;
+use scenario::NODES;
 
-const NODES: usize = 3;
 /// The node that hangs, is killed, is away and loses its disk.
 const VICTIM: usize = 2;
 /// The default size of the values of all keys, as a multiple of a node's memory.
@@ -81,6 +83,7 @@ pub struct SloOptions {
 struct Run<'a> {
     cluster: Cluster,
     harness: &'a Harness,
+    resources: &'a Resources,
     generator: LoadGenerator,
     keys: u64,
     away_puts: u64,
@@ -98,21 +101,26 @@ struct Run<'a> {
 }
 
 /// Runs the chosen phases. Fails if one of them could not be measured or a key is wrong, but not for a missed goal.
-pub fn measure(bench: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let (options, began) = (&bench.slo, Instant::now());
+pub fn measure(
+    harness: &Harness,
+    limits: &ResourceOptions,
+    options: &SloOptions,
+    report: &mut Report,
+) -> Result<(), String> {
+    let began = Instant::now();
     let phases = options.phases()?;
-    if let Some(missing) = bench.beside.as_ref().filter(|program| !program.is_file()) {
+    if let Some(missing) = harness.beside.as_ref().filter(|program| !program.is_file()) {
         return Err(format!("{} is missing; --beside names another rondo program", missing.display()));
     }
-    let four_times = DATA_TO_MEMORY * (bench.harness.memory_mib << 20) / VALUE_BYTES as u64;
-    let keys = bench.harness.keys.unwrap_or(four_times);
+    let four_times = DATA_TO_MEMORY * (limits.memory_mib << 20) / VALUE_BYTES as u64;
+    let keys = limits.keys.unwrap_or(four_times);
     let disk_bytes = COPIES_ON_DISK * keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) + (1 << 30);
-    let harness = Harness::new(&bench.harness, release("rondo"), disk_bytes)?;
-    let mut run = Run::start(bench, &harness, keys)?;
+    let resources = Resources::new(limits, disk_bytes)?;
+    let mut run = Run::start(harness, &resources, options, keys)?;
     report.note(&format!(
         "{}: three nodes with {} MiB each and {} keys of 1 KB, which are {:.1} times that memory.",
-        harness.rondo.display(),
-        harness.memory_mib,
+        harness.programs.rondo.display(),
+        resources.memory_mib,
         grouped(keys as i64),
         (DATA_TO_MEMORY * keys) as f64 / four_times as f64,
     ));
@@ -134,9 +142,9 @@ pub fn measure(bench: &BenchOptions, report: &mut Report) -> Result<(), String> 
         run.save(report);
     }
     let output = run.end();
-    if let Some(other) = &bench.beside
+    if let Some(other) = &harness.beside
         && let Err(error) =
-            check_interrupt().and_then(|()| full_rate::load_beside(&harness, other, keys, load_rate, report))
+            check_interrupt().and_then(|()| full_rate::load_beside(harness, &resources, other, keys, load_rate, report))
     {
         report.note(&format!("**The load on {} failed:** {error}", other.display()));
         failed.push("--beside".to_owned());
@@ -158,16 +166,22 @@ impl SloOptions {
 }
 
 impl<'a> Run<'a> {
-    fn start(bench: &BenchOptions, harness: &'a Harness, keys: u64) -> Result<Run<'a>, String> {
-        let (options, output) = (&bench.slo, target().join("slo"));
+    fn start(
+        harness: &'a Harness,
+        resources: &'a Resources,
+        options: &SloOptions,
+        keys: u64,
+    ) -> Result<Run<'a>, String> {
+        let output = target().join("slo");
         let emptied = if output.exists() { fs::remove_dir_all(&output) } else { Ok(()) };
         let created = emptied.and_then(|()| fs::create_dir_all(&output));
         created.map_err(|error| format!("{}: {error}", output.display()))?;
-        let time = |seconds: u64| Duration::from_secs(if bench.quick { seconds.div_ceil(10) } else { seconds });
-        let (cluster, generator) = start_cluster(harness, &harness.rondo, keys)?;
+        let time = |seconds: u64| Duration::from_secs(if harness.is_quick { seconds.div_ceil(10) } else { seconds });
+        let (cluster, generator) = start_cluster(harness, resources, &harness.programs.rondo, keys)?;
         Ok(Run {
             cluster,
             harness,
+            resources,
             generator,
             keys,
             away_puts: options.away_puts.unwrap_or(keys.div_ceil(4)),
@@ -247,8 +261,7 @@ impl<'a> Run<'a> {
 
     /// Gives the merges after many writes up to `limit`, so that they do not count against the next phase.
     fn let_merges_settle(&self, limit: Duration, after: Phase, report: &mut Report) {
-        let pids: Vec<u32> = self.cluster.nodes.iter().map(Server::pid).collect();
-        if settle(&pids, QUIET_FOR, limit).is_err() {
+        if settle(&self.cluster.pids(), QUIET_FOR, limit).is_err() {
             report.note(&format!("The nodes were still busy {} s after `{}`.", limit.as_secs(), after.name()));
         }
     }
@@ -260,7 +273,7 @@ impl<'a> Run<'a> {
 
     /// A command of the program under test, for the first node.
     fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(&self.harness.rondo);
+        let mut command = Command::new(&self.harness.programs.rondo);
         command.args(words).arg(format!("--admin={}", self.cluster.admin()));
         command
     }
@@ -289,10 +302,15 @@ impl<'a> Run<'a> {
     }
 }
 
-fn start_cluster(harness: &Harness, program: &Path, keys: u64) -> Result<(Cluster, LoadGenerator), String> {
-    let cluster = Cluster::start_limited(program, NODES, &["--redis-listen="], Some(harness.memory_mib))?;
+fn start_cluster(
+    harness: &Harness,
+    resources: &Resources,
+    program: &Path,
+    keys: u64,
+) -> Result<(Cluster, LoadGenerator), String> {
+    let cluster = Cluster::start_limited(program, NODES, &["--redis-listen="], Some(resources.memory_mib))?;
     cluster.wait_until_in_sync()?;
-    let generator = LoadGenerator::new(harness, ["--addr".to_owned(), cluster.addresses()], keys, VALUE_BYTES);
+    let generator = harness.load_generator(&cluster, keys);
     Ok((cluster, generator))
 }
 
@@ -328,6 +346,7 @@ fn write(path: &Path, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::BenchOptions;
 
     fn phases(chosen: &str) -> Result<Vec<Phase>, String> {
         BenchOptions::of_flags(&["--only=slo", "--phases", chosen]).slo.phases()

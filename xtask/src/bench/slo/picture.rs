@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::Phase;
-use crate::bench::number;
+use crate::bench::harness::load_generator::number;
 
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 400.0;

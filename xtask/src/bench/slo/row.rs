@@ -3,9 +3,10 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{NODES, Phase};
-use crate::bench::harness::table::grouped;
-use crate::bench::number;
+use super::phase::Phase;
+use super::scenario::{NODES, READS};
+use crate::bench::harness::load_generator::number;
+use crate::bench::harness::table::{Column, grouped, line, table};
 
 const STEADY_P99_MILLIS_MAX: f64 = 10.0;
 const GET_MILLIS_MAX: f64 = 200.0;
@@ -114,7 +115,7 @@ impl PhaseRow {
         let due_at_one_node = |seconds: f64| self.rate as f64 * seconds / NODES as f64;
         let excused = match phase {
             Phase::Hang | Phase::Kill | Phase::Wipe => {
-                sent_puts.min((due_at_one_node(GET_MILLIS_MAX / 1e3) * (1.0 - super::events::READS)).ceil())
+                sent_puts.min((due_at_one_node(GET_MILLIS_MAX / 1e3) * (1.0 - READS)).ceil())
             }
             _ => 0.0,
         };
@@ -141,26 +142,36 @@ impl PhaseRow {
             Some([]) => "met".to_owned(),
             Some(missed) => format!("**missed:** {}", missed.join(", ")),
         };
-        format!(
-            "| {} | {:.0} ({}) | {} | {gets} | {puts} | {times_gets}; {times_puts}{basis} | {} | {failed} | {goals} |\n",
-            self.what,
-            self.seconds,
-            self.low_steal_seconds,
+        line([
+            self.what.clone(),
+            format!("{:.0} ({})", self.seconds, self.low_steal_seconds),
             figure(self.steal_percent),
+            gets,
+            puts,
+            format!("{times_gets}; {times_puts}{basis}"),
             figure(self.slowest_get_millis),
-        )
+            failed,
+            goals,
+        ])
     }
 }
 
 /// Formats the rows as a Markdown table with an empty line behind it; an empty string if there are none.
 pub fn markdown(rows: &[PhaseRow]) -> String {
     let Some(first) = rows.first() else { return String::new() };
-    format!(
-        "| 90 % gets, {} a second | seconds (low steal) | steal, % | P99 of gets, ms (low steal) | P99 of puts, ms (low steal) \
-         | x steady: gets; puts | slowest get, ms | failed | goals |\n|---|--:|--:|--:|--:|--:|--:|--:|---|\n{}\n",
-        grouped(first.rate as i64),
-        rows.iter().map(PhaseRow::line).collect::<String>(),
-    )
+    let load = format!("90 % gets, {} a second", grouped(first.rate as i64));
+    let columns = [
+        Column::Left(&load),
+        Column::Right("seconds (low steal)"),
+        Column::Right("steal, %"),
+        Column::Right("P99 of gets, ms (low steal)"),
+        Column::Right("P99 of puts, ms (low steal)"),
+        Column::Right("x steady: gets; puts"),
+        Column::Right("slowest get, ms"),
+        Column::Right("failed"),
+        Column::Left("goals"),
+    ];
+    table(columns, rows.iter().map(PhaseRow::line)) + "\n"
 }
 
 fn figure(value: f64) -> String {
@@ -202,7 +213,7 @@ mod tests {
         assert_eq!(missed(Phase::Flood, &result(20.0, (10.0, 10))), "");
         assert_eq!(
             row(Phase::Scrub, &result(30.0, (10.0, 2))).line(),
-            "| a node scrubs | 20 (2) | 12 | 30 (10) | 30 (10) | 1.5; 1.5 † | 90 | 0 | met |\n"
+            "| a node scrubs | 20 (2) | 12 | 30 (10) | 30 (10) | 1.5; 1.5 † | 90 | 0 | met |"
         );
     }
 

@@ -2,17 +2,17 @@
 
 use std::process::Command;
 
-use super::StorageOptions;
-use crate::bench::{VALUE_BYTES, cluster, fill, say};
+use crate::bench::harness::load_generator::VALUE_BYTES;
+use crate::bench::harness::{Harness, say};
 use crate::proc::{output, resident_bytes};
 use crate::servers::Cluster;
 
 /// Writes a gigabyte, kills the node with `kill -9` and prints the time until it is ready again.
-pub fn measure(options: &StorageOptions) -> Result<(), String> {
-    let mut cluster = cluster(1, &[])?;
-    let keys = options.recovery_keys();
+pub fn measure(harness: &Harness) -> Result<(), String> {
+    let mut cluster = harness.cluster(1, &[])?;
+    let keys = if harness.is_quick { 100_000 } else { 1_000_000 };
     say(&format!("recovery of {keys} keys"));
-    fill(&cluster, keys, "--connections 16 --depth 16 --retry-for 120s")?;
+    harness.load_generator(&cluster, keys).fill("--connections 16 --depth 16 --retry-for 120s")?;
     let resident = resident_bytes(cluster.nodes[0].pid())?;
     let long_turns = cluster.metric("rondo_shard_long_turns_total{shard=\"0\"}");
     cluster.nodes[0].kill();

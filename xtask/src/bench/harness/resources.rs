@@ -1,0 +1,65 @@
+//! The memory, disk and time of the benchmarks with data beyond memory (`--only big`, `--only slo`).
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+use tempfile::TempDir;
+
+use super::interrupt::catch_interrupts;
+use crate::proc::target;
+
+/// The storage overhead per object, in bytes: key, version, checksum and summary entry.
+pub const OBJECT_OVERHEAD_BYTES: u64 = 200;
+
+#[derive(Args)]
+#[command(next_help_heading = "With --only big or --only slo")]
+pub struct ResourceOptions {
+    /// The number of 1 KB keys [default: big: 8000000; slo: four times the memory]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..1 << 40), requires = "only")]
+    pub keys: Option<u64>,
+    /// The memory limit of each server, including the page cache.
+    #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = value_parser!(u64).range(1..1 << 30), requires = "only")]
+    pub memory_mib: u64,
+    /// The longest wait for merges to settle, and for replicas to be in sync.
+    #[arg(long, value_name = "SECONDS", default_value_t = 1800, value_parser = value_parser!(u64).range(..1 << 20), requires = "only")]
+    wait_seconds: u64,
+    /// A directory on the disk to measure [default: cargo's target directory]
+    #[arg(long, value_name = "DIR", requires = "only")]
+    dir: Option<PathBuf>,
+}
+
+/// The limits of a run, and its directory, which is deleted on drop.
+pub struct Resources {
+    pub memory_mib: u64,
+    pub wait_limit: Duration,
+    _directory: TempDir,
+}
+
+impl Resources {
+    /// Checks the disk, and catches signals so that the directory is deleted after Ctrl-C too.
+    pub fn new(options: &ResourceOptions, disk_bytes_needed: u64) -> Result<Resources, String> {
+        let _directory = create_directory(options, disk_bytes_needed)?;
+        catch_interrupts().map_err(|error| format!("cannot catch signals: {error}"))?;
+        let (memory_mib, wait_limit) = (options.memory_mib, Duration::from_secs(options.wait_seconds));
+        Ok(Resources { memory_mib, wait_limit, _directory })
+    }
+}
+
+/// Checks the free space and creates the parent of all later temporary directories of this process.
+fn create_directory(options: &ResourceOptions, needed: u64) -> Result<TempDir, String> {
+    let parent = options.dir.clone().unwrap_or_else(target);
+    let failed = |error: &dyn ToString| format!("{}: {}", parent.display(), error.to_string());
+    let space = rustix::fs::statvfs(&parent).map_err(|error| failed(&error))?;
+    let free = space.f_bavail * space.f_frsize;
+    if free < needed {
+        let (free, needed) = (free as f64 / 1e9, needed as f64 / 1e9);
+        return Err(failed(&format!(
+            "{free:.1} GB are free and {needed:.1} are needed; choose another --dir, or fewer keys"
+        )));
+    }
+    let directory = parent.canonicalize().and_then(|parent| TempDir::with_prefix_in("rondo-bench-", parent));
+    let directory = directory.map_err(|error| failed(&error))?;
+    tempfile::env::override_temp_dir(directory.path()).map_err(|_| failed(&"another directory is in use already"))?;
+    Ok(directory)
+}
