@@ -16,13 +16,13 @@ use rondo_protocol::limits::CALL_BODY_BYTES_MAX;
 use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::PeerVersion;
 use rondo_protocol::wire::peer::PeerMessage;
 
-use crate::cluster::control::CONTROL;
+use crate::cluster::peer_links::{CONTROL, PeerLinks};
 use crate::limits::{CALL_WITHIN_MAX, CALLS_MAX};
 use crate::output::{Output, Outputs};
-use crate::shard::Shard;
 
 /// A remote call to the admin service of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,6 +46,17 @@ pub struct CallerTicket {
 pub struct CallAnswer {
     pub status: u16,
     pub body: Bytes,
+}
+
+impl CallAnswer {
+    /// The answer of a node whose admin service has too many calls queued.
+    pub const BUSY: CallAnswer = CallAnswer {
+        status: 503,
+        body: Bytes::from_static(br#"{"error":"too many calls wait there: try again later"}"#),
+    };
+    /// The error answer that is sent in place of an admin call's answer if that exceeds [`CALL_BODY_BYTES_MAX`].
+    const TOO_LONG: CallAnswer =
+        CallAnswer { status: 500, body: Bytes::from_static(br#"{"error":"the answer is too long for a call"}"#) };
 }
 
 /// Why a call has no answer.
@@ -89,21 +100,26 @@ impl Calls {
     pub(crate) fn new(life: u64) -> Calls {
         Calls { last: life, waiting: BTreeMap::new() }
     }
-}
 
-impl Shard {
-    /// Calls the admin service of another node. [`Output::CallEnded`] returns the result under `id`. Must be called
-    /// only on a node's first shard.
-    pub fn call(&mut self, now: Now, id: u64, call: Call, out: &mut Outputs) {
+    /// Sends `call`, or fails it at once. [`Output::CallEnded`] returns the result under `id`.
+    pub(crate) fn call(
+        &mut self,
+        now: Instant,
+        id: u64,
+        call: Call,
+        view: &ClusterView,
+        peers: &mut PeerLinks,
+        out: &mut Outputs,
+    ) {
         let Call { to, kind, body, within } = call;
-        let (peer, me) = (PeerShard { node: to, shard: CONTROL }, self.view().me);
+        let (peer, me, links) = (PeerShard { node: to, shard: CONTROL }, view.me, peers.links());
         let failure = if CALL_BODY_BYTES_MAX < body.len() {
             Some(CallFailure::TooLong)
-        } else if CALLS_MAX <= self.calls.waiting.len() {
+        } else if CALLS_MAX <= self.waiting.len() {
             Some(CallFailure::Busy)
-        } else if to != me && (self.view().ring.node(to).is_none() || !self.links.is_up(to)) {
+        } else if to != me && (view.ring.node(to).is_none() || !links.is_up(to)) {
             Some(CallFailure::OutOfReach)
-        } else if to != me && self.links.version_of(peer).is_some_and(|version| version < PeerVersion::Two) {
+        } else if to != me && links.version_of(peer).is_some_and(|version| version < PeerVersion::Two) {
             Some(CallFailure::TooOld)
         } else {
             None
@@ -111,63 +127,56 @@ impl Shard {
         if let Some(failure) = failure {
             return out.push(Output::CallEnded { id, outcome: Err(failure) });
         }
-        self.calls.last += 1;
-        let number = self.calls.last;
-        let ticket = Ticket::from_u64(number);
-        self.calls.waiting.insert(number, Waiting { id, to, until: now.instant + within.min(CALL_WITHIN_MAX) });
+        self.last += 1;
+        let ticket = Ticket::from_u64(self.last);
+        self.waiting.insert(self.last, Waiting { id, to, until: now + within.min(CALL_WITHIN_MAX) });
         if to == me {
             return out.push(Output::Call { caller: CallerTicket { from: me, ticket }, kind, body });
         }
-        let message = PeerMessage::Call { ticket, kind, body };
-        self.links.send(peer, self.core.epoch(), message, now.instant, &mut self.link_actions);
+        peers.send_to_control(to, view.epoch, PeerMessage::Call { ticket, kind, body }, now);
     }
 
-    /// Answers a call received with [`Output::Call`]. An answer that is too long is replaced by an error.
-    pub fn answer_call(&mut self, now: Now, caller: CallerTicket, answer: CallAnswer, out: &mut Outputs) {
+    /// Passes a member's call to the admin service, unless it is too long.
+    pub(crate) fn on_call(from: NodeId, (ticket, kind, body): (Ticket, u16, Bytes), out: &mut Outputs) {
+        if body.len() <= CALL_BODY_BYTES_MAX {
+            out.push(Output::Call { caller: CallerTicket { from, ticket }, kind, body });
+        }
+    }
+
+    /// Returns the admin service's answer to the caller. An answer that is too long is replaced by an error.
+    pub(crate) fn answer(
+        &mut self,
+        now: Instant,
+        caller: CallerTicket,
+        answer: CallAnswer,
+        view: &ClusterView,
+        peers: &mut PeerLinks,
+        out: &mut Outputs,
+    ) {
         let CallerTicket { from, ticket } = caller;
         let CallAnswer { status, body } = match answer {
             CallAnswer { body, .. } if CALL_BODY_BYTES_MAX < body.len() => CallAnswer::TOO_LONG,
             answer => answer,
         };
-        if from == self.view().me {
-            return self.on_call_answer(from, ticket, CallAnswer { status, body }, out);
+        if from == view.me {
+            return self.on_answer(from, ticket, CallAnswer { status, body }, out);
         }
-        let (peer, message) = (PeerShard { node: from, shard: CONTROL }, PeerMessage::Called { ticket, status, body });
-        self.links.send(peer, self.core.epoch(), message, now.instant, &mut self.link_actions);
-    }
-
-    /// Handles a call from a member.
-    pub(crate) fn on_call(&mut self, from: NodeId, (ticket, kind, body): (Ticket, u16, Bytes), out: &mut Outputs) {
-        // Only the node's first shard accepts admin calls. It is the only shard on which `control` is set.
-        if self.control.is_some() && body.len() <= CALL_BODY_BYTES_MAX {
-            out.push(Output::Call { caller: CallerTicket { from, ticket }, kind, body });
-        }
+        peers.send_to_control(from, view.epoch, PeerMessage::Called { ticket, status, body }, now);
     }
 
     /// Handles a member's answer to a call. The answer is ignored unless the call was sent to that member.
-    pub(crate) fn on_call_answer(&mut self, from: NodeId, ticket: Ticket, answer: CallAnswer, out: &mut Outputs) {
+    pub(crate) fn on_answer(&mut self, from: NodeId, ticket: Ticket, answer: CallAnswer, out: &mut Outputs) {
         let number = ticket.to_u64();
-        if self.calls.waiting.get(&number).is_some_and(|waiting| waiting.to == from)
-            && let Some(Waiting { id, .. }) = self.calls.waiting.remove(&number)
+        if self.waiting.get(&number).is_some_and(|waiting| waiting.to == from)
+            && let Some(Waiting { id, .. }) = self.waiting.remove(&number)
         {
             out.push(Output::CallEnded { id, outcome: Ok(answer) });
         }
     }
 
     /// Fails the admin calls that have timed out. Called periodically, whenever the connections to peers are checked.
-    pub(crate) fn end_late_calls(&mut self, now: Now, out: &mut Outputs) {
-        let late = self.calls.waiting.extract_if(.., |_, waiting| waiting.until <= now.instant);
+    pub(crate) fn end_late(&mut self, now: Now, out: &mut Outputs) {
+        let late = self.waiting.extract_if(.., |_, waiting| waiting.until <= now.instant);
         out.extend(late.map(|(_, Waiting { id, .. })| Output::CallEnded { id, outcome: Err(CallFailure::NoAnswer) }));
     }
-}
-
-impl CallAnswer {
-    /// The answer of a node whose admin service has too many calls queued.
-    pub const BUSY: CallAnswer = CallAnswer {
-        status: 503,
-        body: Bytes::from_static(br#"{"error":"too many calls wait there: try again later"}"#),
-    };
-    /// The error answer that is sent in place of an admin call's answer if that exceeds [`CALL_BODY_BYTES_MAX`].
-    const TOO_LONG: CallAnswer =
-        CallAnswer { status: 500, body: Bytes::from_static(br#"{"error":"the answer is too long for a call"}"#) };
 }

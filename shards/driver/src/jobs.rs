@@ -9,15 +9,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rondo_protocol::Event;
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::now::Now;
-use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
-use rondo_storage::{FrozenMemtable, Lsn, Manifest, StoreJob, StoreRequest, Wound, Wounds};
+use rondo_storage::{FrozenMemtable, Lsn, Manifest, Wounds};
 
 use crate::limits::JOBS_MAX;
-use crate::output::{Output, Outputs};
-use crate::shard::{Shard, ShardPhase};
 
 /// The shard state that is passed to a background job when it begins.
 #[derive(Clone, Debug)]
@@ -71,7 +66,6 @@ pub(crate) struct Jobs {
     /// The background jobs that have not started. Each waits until checkpoints have flushed the log up to its sequence
     /// number.
     waiting: VecDeque<(Lsn, ShardJob)>,
-    refused: VecDeque<StoreJob>,
     /// The shard state to pass to the next background job. Its list of lost data (`wounds`) is filled in only when the
     /// job starts.
     start: JobStart,
@@ -81,7 +75,15 @@ impl Jobs {
     pub(crate) fn new(shard: ShardIndex, manifest: &Manifest, directory: PathBuf) -> Jobs {
         let Manifest { lineage, upto, hlc_bound, .. } = *manifest;
         let start = JobStart { shard, directory, lineage, upto, hlc_bound, wounds: Wounds::default() };
-        Jobs { waiting: VecDeque::new(), refused: VecDeque::new(), start }
+        Jobs { waiting: VecDeque::new(), start }
+    }
+
+    /// Queues `job`, or drops it if [`JOBS_MAX`] jobs are waiting. `appended` is the shard's last record.
+    pub(crate) fn add(&mut self, job: ShardJob, appended: Lsn) {
+        if self.waiting.len() < JOBS_MAX {
+            let needed = if job.needs_checkpoint { appended } else { Lsn(0) };
+            self.waiting.push_back((needed, job));
+        }
     }
 
     /// True if a waiting job cannot start until the memtable is flushed by another checkpoint.
@@ -95,15 +97,8 @@ impl Jobs {
         self.start.hlc_bound = self.start.hlc_bound.max(table.hlc_bound());
     }
 
-    /// Queues a job for the store thread. Jobs are sent in order at the end of the event loop turn, and resent if the
-    /// thread's queue is full.
-    pub(crate) fn take_back(&mut self, job: StoreJob) {
-        self.refused.push_back(job);
-    }
-
-    /// Starts the background jobs that are ready, and drops the cancelled ones. Also sends the queued jobs for the
-    /// store thread.
-    pub(crate) fn begin(&mut self, wounds: &Wounds, out: &mut Outputs) {
+    /// Starts the background jobs that are ready, and drops the cancelled ones.
+    pub(crate) fn begin(&mut self, wounds: &Wounds) {
         for (needed, job) in core::mem::take(&mut self.waiting) {
             if job.is_cancelled.load(Ordering::Acquire) {
                 continue;
@@ -114,78 +109,5 @@ impl Jobs {
             }
             (job.begin)(JobStart { wounds: wounds.clone(), ..self.start.clone() });
         }
-        out.extend(self.refused.drain(..).map(|job| Output::Store(StoreRequest::Run(job))));
     }
-}
-
-impl Shard {
-    /// Queues a background job, which starts at the end of an event loop turn. If [`JOBS_MAX`] jobs are already waiting
-    /// or the shard is stopping, the job is dropped, which its owner can detect.
-    pub fn run(&mut self, job: ShardJob) {
-        if JOBS_MAX <= self.jobs.waiting.len() || self.phase == ShardPhase::Stopping {
-            return;
-        }
-        let needed = if job.needs_checkpoint { self.store.last_lsn() } else { Lsn(0) };
-        self.jobs.waiting.push_back((needed, job));
-    }
-
-    /// Queues a job for the store thread. It is dropped if the shard is stopping.
-    pub fn run_on_store(&mut self, job: StoreJob) {
-        if self.phase != ShardPhase::Stopping {
-            self.jobs.take_back(job);
-        }
-    }
-
-    /// Marks ranges of stored data as lost, so that the core repairs them from the other replicas. The marks are made
-    /// durable shortly afterwards.
-    pub fn add_wounds(&mut self, now: Now, wounds: Vec<Wound>, out: &mut Outputs) {
-        let ranges = ranges_of(wounds.iter());
-        self.note_wounds(wounds);
-        self.handle(now, Event::Wounded { ranges }, out);
-    }
-
-    fn note_wounds(&mut self, wounds: Vec<Wound>) {
-        tracing::error!(
-            shard = self.index.0,
-            wounds = wounds.len(),
-            "stored values are corrupt; their keys are marked as lost on this replica"
-        );
-        self.store.add_wounds(wounds);
-        self.core.set_recorded_losses(losses_of(self.store.wounds()));
-        (self.log.owes_wounds, self.log.has_unrecorded_loss) = (true, true);
-    }
-
-    /// Handles corruption found while reading the store. Ranges already known to be damaged (wounds) are not recorded
-    /// again.
-    pub(crate) fn meet_damage(&mut self, now: Now, mut wounds: Vec<Wound>, keys: Vec<ObjectKey>, out: &mut Outputs) {
-        wounds.iter_mut().for_each(|wound| wound.found_at_unix = now.wall.millis() / 1000);
-        let ranges = ranges_of(wounds.iter());
-        let known = self.store.wounds();
-        let is_known = |wound: &Wound| known.covers(wound.from).is_some_and(|known| wound.to <= known.to);
-        if !wounds.iter().all(is_known) {
-            self.note_wounds(wounds);
-        }
-        self.handle(now, Event::Damaged { ranges, keys }, out);
-    }
-
-    /// Unmarks the token ranges whose lost data was repaired from other replicas. Data without another replica stays
-    /// marked as lost. If `votes` is false, this replica remains barred from Paxos votes on keys in these ranges.
-    pub(crate) fn forget_wounds(&mut self, votes: bool) {
-        let view = self.view();
-        let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
-        if self.store.clear_wounds(has_single_copies, votes) {
-            tracing::info!(shard = self.index.0, votes, "the missing data was repaired from the other replicas");
-            self.core.set_recorded_losses(losses_of(self.store.wounds()));
-            self.log.owes_wounds = true;
-        }
-    }
-}
-
-/// The ranges in which the data directory has lost data that it once had.
-pub(crate) fn losses_of(wounds: &Wounds) -> Vec<TokenRange> {
-    ranges_of(wounds.iter().filter(|wound| wound.cause.is_loss()))
-}
-
-pub(crate) fn ranges_of<'a>(wounds: impl Iterator<Item = &'a Wound>) -> Vec<TokenRange> {
-    wounds.map(|wound| TokenRange { first: Token(wound.from), last: Token(wound.to) }).collect()
 }

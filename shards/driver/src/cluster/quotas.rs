@@ -14,20 +14,23 @@
 //! the sum that it sees, and takes the largest sum of all. Two nodes with a broken link between them therefore still
 //! count each other's demand. In a partition, each side admits up to the whole quota.
 
+use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use rondo_protocol::node::{NodeId, PeerShard, ShardIndex};
-use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::ShardCore;
+use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::now::Instant;
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::topology::KeyspaceQuota;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::quota::{QuotaDemand, QuotaReport, UserDemand, quota_id};
+use rondo_storage::catalogue::CatalogueReport;
 
-use crate::cluster::control::CONTROL;
+use super::peer_links::{CONTROL, PeerLinks};
+use super::placement::vnodes_held;
 use crate::limits::{QUOTA_INTERVAL, QUOTA_INTERVAL_PER_NODE, QUOTA_INTERVALS_KEPT};
-use crate::shard::Shard;
 
 /// One shard's measurements for the quotas.
 #[derive(Clone, Debug)]
@@ -37,6 +40,23 @@ pub struct ShardUse {
     users: BTreeMap<u64, QuotaDemand>,
     /// The bytes that the shard stores of each keyspace with a quota. Empty while the shard lacks data.
     keyspaces: BTreeMap<u64, u64>,
+}
+
+impl ShardUse {
+    /// Adds the bytes that `catalogue` has counted to the demand of the shard's users.
+    pub(crate) fn new(
+        shard: ShardIndex,
+        users: BTreeMap<u64, QuotaDemand>,
+        catalogue: &CatalogueReport,
+        core: &ShardCore,
+    ) -> ShardUse {
+        let is_counted = catalogue.is_complete && core.wounded_vnodes().next().is_none();
+        let stored = |quota: &KeyspaceQuota| {
+            (quota_id(&quota.name), catalogue.keyspaces.get(quota.name.as_bytes()).map_or(0, |count| count.bytes))
+        };
+        let keyspaces = core.view().quotas.keyspaces.iter().filter(|_| is_counted).map(stored).collect();
+        ShardUse { shard, users, keyspaces }
+    }
 }
 
 /// The answer to a [`ShardUse`].
@@ -59,30 +79,23 @@ pub(crate) struct QuotaExchange {
     sent_at: Instant,
 }
 
-impl Shard {
-    /// Adds the stored bytes to the demand of this shard's clients, from
-    /// [`Clients::take_demand`](crate::clients::Clients::take_demand). Pass the result to [`Shard::share_quotas`] on the
-    /// node's first shard.
-    pub fn quota_use(&self, users: BTreeMap<u64, QuotaDemand>) -> ShardUse {
-        let catalogue = self.catalogue_report();
-        let is_counted = catalogue.is_complete && self.core.wounded_vnodes().next().is_none();
-        let stored = |quota: &KeyspaceQuota| {
-            (quota_id(&quota.name), catalogue.keyspaces.get(quota.name.as_bytes()).map_or(0, |count| count.bytes))
-        };
-        let keyspaces = self.view().quotas.keyspaces.iter().filter(|_| is_counted).map(stored).collect();
-        ShardUse { shard: self.index, users, keyspaces }
-    }
-
-    /// Takes the report of one of this node's shards, and returns the answer for its
-    /// [`Clients::set_shares`](crate::clients::Clients::set_shares). The first shard's own report also starts the next
-    /// exchange with the other nodes.
-    pub fn share_quotas(&mut self, now: Now, used: ShardUse) -> QuotaShares {
+impl QuotaExchange {
+    /// Takes the report of one of this node's `shards`, and returns the answer. The first shard's own report also starts
+    /// the next exchange with the other nodes.
+    pub(crate) fn share(
+        &mut self,
+        now: Instant,
+        used: ShardUse,
+        shards: NonZeroU16,
+        view: &ClusterView,
+        peers: &mut PeerLinks,
+    ) -> QuotaShares {
         let (shard, own) = (used.shard, used.users.clone());
-        self.quotas.shards.insert(shard, (now.instant, used));
+        self.shards.insert(shard, (now, used));
         if shard == CONTROL {
-            self.exchange_quotas(now.instant);
+            self.exchange(now, shards, view, peers);
         }
-        let QuotaExchange { demands, sizes, .. } = &self.quotas;
+        let QuotaExchange { demands, sizes, .. } = self;
         let mut users: BTreeMap<_, _> = demands.iter().map(|(user, all)| (*user, ([0; 2], *all))).collect();
         for (user, own) in own {
             let (at_shard, all) = users.entry(user).or_default();
@@ -90,63 +103,59 @@ impl Shard {
         }
         let is_full =
             |quota: &&KeyspaceQuota| sizes.get(&quota_id(&quota.name)).is_some_and(|size| quota.bytes_max <= *size);
-        let full_keyspaces = self.view().quotas.keyspaces.iter().filter(is_full).map(|quota| quota.name.clone());
+        let full_keyspaces = view.quotas.keyspaces.iter().filter(is_full).map(|quota| quota.name.clone());
         QuotaShares { users, full_keyspaces: full_keyspaces.collect() }
     }
 
-    pub(crate) fn on_quota_report(&mut self, now: Instant, from: NodeId, report: QuotaReport) {
-        if self.control.is_some() && !is_planted(Planted::QuotaForEachNode) {
-            self.quotas.nodes.insert(from, (now, report));
+    pub(crate) fn on_report(&mut self, now: Instant, from: NodeId, report: QuotaReport) {
+        if !is_planted(Planted::QuotaForEachNode) {
+            self.nodes.insert(from, (now, report));
         }
     }
 
-    /// The size of a keyspace with a quota, as the quota counts it. Known only on the first shard.
-    pub fn size_for_quota(&self, keyspace: &str) -> Option<u64> {
-        self.quotas.sizes.get(&quota_id(keyspace)).copied()
+    pub(crate) fn keyspace_size(&self, keyspace: &str) -> Option<u64> {
+        self.sizes.get(&quota_id(keyspace)).copied()
     }
 
     /// Sums up all reports, and sends this node's if that is due.
-    fn exchange_quotas(&mut self, now: Instant) {
-        let view = std::sync::Arc::clone(self.view());
+    fn exchange(&mut self, now: Instant, shards: NonZeroU16, view: &ClusterView, peers: &mut PeerLinks) {
         let interval = QUOTA_INTERVAL.max(QUOTA_INTERVAL_PER_NODE * view.ring.nodes().len() as u32);
         let lifetime = interval * QUOTA_INTERVALS_KEPT;
-        self.quotas.forget(now, lifetime);
-        let users = self.quotas.sum_demands();
-        let keyspaces = self.estimate_sizes(&view);
-        self.quotas.average_sizes(&keyspaces);
+        self.forget(now, lifetime);
+        let users = self.sum_demands();
+        let keyspaces = self.estimate_sizes(shards, view);
+        self.average_sizes(&keyspaces);
         // Sizes change slowly. A report of sizes alone is sent just often enough not to expire.
         let pause = if users.is_empty() { lifetime / 2 } else { interval - QUOTA_INTERVAL / 2 };
-        if users.is_empty() && keyspaces.is_empty() || now - self.quotas.sent_at < pause {
+        if users.is_empty() && keyspaces.is_empty() || now - self.sent_at < pause {
             return;
         }
-        self.quotas.sent_at = now;
+        self.sent_at = now;
         let report = QuotaReport { users, keyspaces };
         for node in view.ring.nodes().iter().map(|node| node.id) {
-            if node != view.me && self.links.is_up(node) {
+            if node != view.me && peers.links().is_up(node) {
                 let message = PeerMessage::Quotas { report: Box::new(report.clone()) };
-                self.links.send(PeerShard { node, shard: CONTROL }, view.epoch, message, now, &mut self.link_actions);
+                peers.send_to_control(node, view.epoch, message, now);
             }
         }
     }
 
     /// Extrapolates the size of each keyspace with a quota from this node's part, if it has one and has counted it.
-    fn estimate_sizes(&self, view: &ClusterView) -> Vec<(u64, u64)> {
-        let shards = &self.quotas.shards;
-        if shards.len() < self.introduction.shards.get().into() || view.quotas.keyspaces.is_empty() {
+    fn estimate_sizes(&self, shard_count: NonZeroU16, view: &ClusterView) -> Vec<(u64, u64)> {
+        let shards = &self.shards;
+        if shards.len() < shard_count.get().into() || view.quotas.keyspaces.is_empty() {
             return Vec::new();
         }
         let mut held_by_copies = BTreeMap::new();
         let estimate = |quota: &KeyspaceQuota| {
             let (id, copies) = (quota_id(&quota.name), view.copies_of(view.keyspace(quota.name.as_bytes())?));
             let stored = shards.values().map(|(_, used)| used.keyspaces.get(&id)).sum::<Option<u64>>()?;
-            let held = *held_by_copies.entry(copies).or_insert_with(|| self.vnodes_held(copies));
+            let held = *held_by_copies.entry(copies).or_insert_with(|| vnodes_held(view, copies));
             Some((id, stored.saturating_mul(view.ring.bits().count() as u64).checked_div(held)?))
         };
         view.quotas.keyspaces.iter().filter_map(estimate).collect()
     }
-}
 
-impl QuotaExchange {
     fn forget(&mut self, now: Instant, lifetime: Duration) {
         self.shards.retain(|_, (at, _)| now - *at <= lifetime);
         self.nodes.retain(|_, (at, _)| now - *at <= lifetime || is_planted(Planted::DemandOutlivesNode));

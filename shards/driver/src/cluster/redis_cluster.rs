@@ -3,18 +3,18 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rondo_protocol::cluster::Links;
 use rondo_protocol::cluster::gossip::{MemberView, Standing};
 use rondo_protocol::node::NodeId;
-use rondo_protocol::now::Now;
 use rondo_protocol::ring::VNode;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::{Level, QuorumKind};
 use rondo_redis::{ClusterNode, ClusterNodes, database_of};
 
+use super::introduction::is_loopback;
+use super::placement::vnodes;
 use crate::clients::database_keyspace;
-use crate::cluster::introduction::is_loopback;
-use crate::shard::Shard;
 
 /// The addresses of a node, from which the external address of its Redis port is derived.
 #[derive(Clone, Copy, Debug)]
@@ -46,49 +46,33 @@ impl RedisReach<'_> {
     }
 }
 
-impl Shard {
-    /// Returns the members that have a Redis port, in ring order. Only the first shard of a node has this information.
-    pub fn redis_nodes(&self, now: Now) -> ClusterNodes {
-        let (me, epoch) = (self.view().me, self.view().epoch);
-        let is_reachable = |member: &MemberView| match member.node == me {
-            true => self.reaches_replicas(),
-            false => self.links.is_up(member.node) && member.standing != Standing::Suspected,
-        };
-        let nodes = self.members(now).filter_map(|member| {
-            let details = member.said.as_ref()?.1.details.as_ref()?;
-            let address = details.redis_addr.as_deref().and_then(host_and_port);
-            let node = ClusterNode { id: member.node.0, address, takes_requests: is_reachable(&member) };
-            (member.node == me || node.address.is_some()).then_some((node, details.troubles))
-        });
-        ClusterNodes { me: me.0, epoch, nodes: without_troubled(nodes.collect()) }
-    }
+/// Returns those of `members` that have a Redis port, and this node.
+pub(crate) fn redis_nodes(
+    members: impl Iterator<Item = MemberView>,
+    view: &ClusterView,
+    links: &Links,
+) -> ClusterNodes {
+    let (me, epoch) = (view.me, view.epoch);
+    let is_reachable = |member: &MemberView| match member.node == me {
+        true => reaches_replicas(view, links),
+        false => links.is_up(member.node) && member.standing != Standing::Suspected,
+    };
+    let nodes = members.filter_map(|member| {
+        let details = member.said.as_ref()?.1.details.as_ref()?;
+        let address = details.redis_addr.as_deref().and_then(host_and_port);
+        let node = ClusterNode { id: member.node.0, address, takes_requests: is_reachable(&member) };
+        (member.node == me || node.address.is_some()).then_some((node, details.troubles))
+    });
+    ClusterNodes { me: me.0, epoch, nodes: without_troubled(nodes.collect()) }
+}
 
-    /// True if this node refuses Redis writes, given the combined health problems (`troubles`) of its shards.
-    pub fn refuses_redis_writes(&self, troubles: Troubles) -> bool {
-        troubles.iter().any(refuses_requests) || !self.reaches_replicas()
-    }
+/// True if this node refuses Redis writes, given the combined health problems (`troubles`) of its shards.
+pub(crate) fn refuses_redis_writes(troubles: Troubles, view: &ClusterView, links: &Links) -> bool {
+    troubles.iter().any(refuses_requests) || !reaches_replicas(view, links)
+}
 
-    /// Estimates the cluster-wide key count of a keyspace from this node's count `own`, assuming that keys are spread
-    /// evenly over the ring.
-    pub fn keys_in_cluster(&self, keyspace: &Keyspace, own: u64) -> u64 {
-        let (view, copies) = (self.view(), self.view().copies_of(keyspace));
-        if own == 0 || view.ring.nodes().len() <= copies.into() {
-            return own;
-        }
-        own.saturating_mul(vnodes(view).len() as u64) / self.vnodes_held(copies).max(1)
-    }
-
-    /// The number of virtual nodes that this node stores of a keyspace with `copies` replicas.
-    pub(crate) fn vnodes_held(&self, copies: u8) -> u64 {
-        let view = self.view();
-        let is_own =
-            |vnode: &VNode| view.ring.preference_list(*vnode).iter().take(copies.into()).any(|node| *node == view.me);
-        vnodes(view).filter(is_own).count() as u64
-    }
-
-    fn reaches_replicas(&self) -> bool {
-        writes_most_keys(self.view(), |node| node == self.view().me || self.links.is_up(node))
-    }
+fn reaches_replicas(view: &ClusterView, links: &Links) -> bool {
+    writes_most_keys(view, |node| node == view.me || links.is_up(node))
 }
 
 /// True if enough replicas are reachable to write at least half of the keys of some Redis database.
@@ -117,10 +101,6 @@ fn writes_most_keys(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -
     };
     let mut databases = view.keyspaces.iter().filter(|keyspace| database_of(&keyspace.name).is_some()).peekable();
     if databases.peek().is_none() { is_written(&database_keyspace("db0")) } else { databases.any(is_written) }
-}
-
-fn vnodes(view: &ClusterView) -> impl ExactSizeIterator<Item = VNode> {
-    (0..view.ring.bits().count()).map(|vnode| VNode(vnode as u16))
 }
 
 /// Marks each node as unavailable that refuses requests because of a health problem. Marks none if no available node

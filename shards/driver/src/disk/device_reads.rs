@@ -10,17 +10,15 @@
 //! ```
 
 use std::collections::VecDeque;
-use std::io;
 
 use bytes::Bytes;
-use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::ShardCore;
+use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
-use rondo_storage::{ColdGet, ColdRead, ColdStep, DeviceOperation, DiskCondition};
+use rondo_storage::{ColdGet, ColdRead};
 
 use crate::limits::{DEVICE_READS_MAX, DEVICE_READS_QUEUED};
-use crate::output::{Output, Outputs};
-use crate::shard::Shard;
 
 /// Identifies a read until its result arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +47,53 @@ impl DeviceReads {
         self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
     }
 
+    /// Returns the next queued lookup, if the limit on concurrent device reads allows another. Skips those whose
+    /// operation has ended, for example at its deadline.
+    #[inline]
+    pub(crate) fn next_queued(&mut self, core: &ShardCore) -> Option<ColdRead> {
+        while self.has_slot()
+            && let Some(read) = self.queued.pop_front()
+        {
+            if core.awaits(Ticket::from_u64(read.tag)) {
+                return Some(read);
+            }
+        }
+        None
+    }
+
+    /// Removes the queued lookups that no operation waits for, if the queue has grown long.
+    #[inline]
+    pub(crate) fn drop_obsolete(&mut self, core: &ShardCore) {
+        self.awaited = self.awaited.min(self.queued.len());
+        if DEVICE_READS_QUEUED.max(2 * self.awaited) < self.queued.len() {
+            self.queued.retain(|read| core.awaits(Ticket::from_u64(read.tag)));
+            self.awaited = self.queued.len();
+        }
+    }
+
+    /// Stores `get` until its device read ends, and returns the ID of that read.
+    #[inline]
+    pub(crate) fn begin(&mut self, now: Instant, get: ColdGet) -> ReadId {
+        if self.in_progress() == 0 {
+            self.progress_at = now;
+        }
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some((get, now));
+        ReadId(slot)
+    }
+
+    /// Ends a device read. Returns its get, and the time at which the read began.
+    #[inline]
+    pub(crate) fn end(&mut self, now: Instant, id: ReadId) -> (ColdGet, Instant) {
+        let ended = self.slots[id.0].take().expect("each read ends once");
+        self.free.push(id.0);
+        self.progress_at = now;
+        ended
+    }
+
     /// Returns when the disk last made progress on reads, or `None` if no read is in progress. Used to detect a stalled
     /// disk. A busy disk that still completes reads does not count as stalled, however long its queue is.
     pub(crate) fn unanswered_since(&self) -> Option<Instant> {
@@ -61,67 +106,5 @@ impl DeviceReads {
 
     fn has_slot(&self) -> bool {
         self.in_progress() < DEVICE_READS_MAX
-    }
-}
-
-impl Shard {
-    /// Starts queued disk lookups for as long as the limit on concurrent device reads allows. Skips those whose
-    /// operation has ended, for example at its deadline.
-    pub(crate) fn begin_gets(&mut self, now: Now, out: &mut Outputs) {
-        while self.device_reads.has_slot()
-            && let Some(read) = self.device_reads.queued.pop_front()
-        {
-            if !self.core.awaits(Ticket::from_u64(read.tag)) {
-                continue;
-            }
-            let (get, step) = self.store.begin_get(read);
-            self.follow(now, get, step, out);
-        }
-        let reads = &mut self.device_reads;
-        reads.awaited = reads.awaited.min(reads.queued.len());
-        if DEVICE_READS_QUEUED.max(2 * reads.awaited) < reads.queued.len() {
-            reads.queued.retain(|read| self.core.awaits(Ticket::from_u64(read.tag)));
-            reads.awaited = reads.queued.len();
-        }
-    }
-
-    /// Handles the result of an [`Output::Read`]: the raw pages, which may be modified in place. Call
-    /// [`Shard::end_turn`] after it.
-    pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
-        let (mut get, began) = self.device_reads.slots[id.0].take().expect("each read ends once");
-        self.device.meter.note_operation(DeviceOperation::ColdRead, now.instant - began);
-        self.counters.timed_reads += 1;
-        self.counters.read_micros += (now.instant.0 - began.0) / 1000;
-        self.device_reads.free.push(id.0);
-        self.device_reads.progress_at = now.instant;
-        if self.disk.condition() == DiskCondition::Stalled {
-            // The disk has responded again, so reassess it first. Otherwise the writes that waited for this read would
-            // be refused.
-            self.look_at_disk(now, out);
-        }
-        let step = self.store.continue_get(&mut get, pages);
-        self.follow(now, get, step, out);
-    }
-
-    fn follow(&mut self, now: Now, get: ColdGet, step: ColdStep, out: &mut Outputs) {
-        match step {
-            ColdStep::Read(pages) => {
-                if self.core.is_repair_load(Ticket::from_u64(get.read.tag)) {
-                    self.device.repair_bytes += pages.bytes as u64;
-                }
-                if self.device_reads.in_progress() == 0 {
-                    self.device_reads.progress_at = now.instant;
-                }
-                let DeviceReads { slots, free, .. } = &mut self.device_reads;
-                let slot = free.pop().unwrap_or_else(|| {
-                    slots.push(None);
-                    slots.len() - 1
-                });
-                slots[slot] = Some((get, now.instant));
-                out.push(Output::Read { id: ReadId(slot), pages });
-            }
-            ColdStep::Done(stored) => self.take_cold(now, get.read, Ok(stored), out),
-            ColdStep::Slow => self.ask_store_thread(now, get.read, out),
-        }
     }
 }

@@ -2,18 +2,17 @@
 
 use core::time::Duration;
 
-use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::ShardCore;
+use rondo_protocol::now::Instant;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_storage::limits::DEVICE_WINDOW;
-use rondo_storage::{DeviceLimiter, DeviceLoad, DeviceMeter, DeviceWork};
-
-use crate::shard::Shard;
+use rondo_storage::{DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork};
 
 #[derive(Debug, Default)]
 pub(crate) struct DeviceShare {
-    pub(crate) meter: DeviceMeter,
+    meter: DeviceMeter,
     /// The bytes of repair that the limiter has not been charged for.
-    pub(crate) repair_bytes: u64,
+    repair_bytes: u64,
     reported_at: Instant,
     /// The number of client requests up to the last report.
     client_requests: u64,
@@ -32,47 +31,62 @@ impl DeviceShare {
             Fetch { .. } | Replicate { .. } | Forward { .. } | RegRead { .. } | RegPrepare { .. } | RegAccept { .. }
         );
     }
-}
 
-impl Shard {
-    /// True if the caller should call [`Shard::share_device`]. Ask after each turn. The call may be left to a later turn.
-    pub fn wants_device(&mut self, now: Now) -> bool {
-        self.device.repair_bytes += self.core.take_repair_bytes();
-        0 < self.device.repair_bytes || DEVICE_WINDOW <= now.instant - self.device.reported_at
+    /// Records the latency of a read or a sync.
+    #[inline]
+    pub(crate) fn note_operation(&mut self, operation: DeviceOperation, took: Duration) {
+        self.meter.note_operation(operation, took);
     }
 
-    /// Charges the recent work of repair to the limiter of the shard's device, and reports the load if that is due.
-    /// `device_now` is the time on the clock that all users of the limiter share.
-    pub fn share_device(&mut self, now: Now, limiter: &mut DeviceLimiter, device_now: Duration) {
-        if DEVICE_WINDOW <= now.instant - self.device.reported_at {
-            self.device.reported_at = now.instant;
-            limiter.report(self.take_device_load(), device_now);
-            self.device.spare_rate = limiter.spare_rate(device_now);
+    pub(crate) fn note_logged(&mut self, bytes: u64) {
+        self.meter.note_logged(bytes);
+    }
+
+    #[inline]
+    pub(crate) fn note_repair(&mut self, bytes: u64) {
+        self.repair_bytes += bytes;
+    }
+
+    /// True if [`DeviceShare::share`] has something to charge or to report.
+    #[inline]
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        0 < self.repair_bytes || DEVICE_WINDOW <= now - self.reported_at
+    }
+
+    /// Reports the load to `limiter` if that is due. Then charges the recent work of repair, and pauses the repair of
+    /// `core` as the limiter demands.
+    pub(crate) fn share(
+        &mut self,
+        now: Instant,
+        core: &mut ShardCore,
+        limiter: &mut DeviceLimiter,
+        device_now: Duration,
+    ) {
+        if DEVICE_WINDOW <= now - self.reported_at {
+            self.reported_at = now;
+            let stats = core.stats();
+            limiter.report(self.take_load(stats.gets + stats.replies_done), device_now);
+            self.spare_rate = limiter.spare_rate(device_now);
         }
-        let bytes = core::mem::take(&mut self.device.repair_bytes);
+        let bytes = core::mem::take(&mut self.repair_bytes);
         if 0 < bytes {
-            self.core.pause_repair(limiter.charge(DeviceWork::Spare, bytes, device_now), now.instant);
+            core.pause_repair(limiter.charge(DeviceWork::Spare, bytes, device_now), now);
         }
     }
 
-    fn take_device_load(&mut self) -> DeviceLoad {
-        let (stats, device) = (self.core.stats(), &mut self.device);
-        let requests = stats.gets + stats.replies_done;
-        let has_client_requests = core::mem::replace(&mut device.client_requests, requests) != requests;
-        device.had_requests = core::mem::take(&mut device.has_peer_requests) || has_client_requests;
-        let load = device.meter.take();
+    fn take_load(&mut self, requests: u64) -> DeviceLoad {
+        let has_client_requests = core::mem::replace(&mut self.client_requests, requests) != requests;
+        self.had_requests = core::mem::take(&mut self.has_peer_requests) || has_client_requests;
+        let load = self.meter.take();
         // Without requests the reads and syncs are those of repair, which would otherwise throttle itself.
-        if device.had_requests { load } else { DeviceLoad { operations: 0, slow: 0, ..load } }
+        if self.had_requests { load } else { DeviceLoad { operations: 0, slow: 0, ..load } }
     }
 
-    /// Reports the percentage of time that this shard was busy since the last call. Repair yields a busy core only to
-    /// requests.
-    pub fn set_load(&mut self, busy_percent: u8) {
-        self.core.set_load(if self.device.had_requests { busy_percent } else { 0 });
+    pub(crate) fn had_requests(&self) -> bool {
+        self.had_requests
     }
 
-    /// The spare rate of the shard's device in bytes a second; `None` while it has no limit.
-    pub fn spare_rate(&self) -> Option<u64> {
-        self.device.spare_rate
+    pub(crate) fn spare_rate(&self) -> Option<u64> {
+        self.spare_rate
     }
 }

@@ -1,18 +1,14 @@
-//! Tracks the condition of the disk, and tells the protocol core which kinds of writes the disk currently accepts.
+//! Tracks the condition of the disk, and decides which kinds of writes the disk currently accepts.
 
 pub(crate) mod device_reads;
 pub(crate) mod device_share;
 
 use core::time::Duration;
 
-use rondo_protocol::Event;
 use rondo_protocol::event::DiskState;
+use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
-use rondo_storage::{DiskCondition, DiskReport, Room, StoreJob, Takes};
-
-use crate::log::tasks::since_start;
-use crate::output::Outputs;
-use crate::shard::Shard;
+use rondo_storage::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, StorageError, Takes};
 
 /// The result of checking the shard's file system. The check may block, so a separate thread performs it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -24,34 +20,39 @@ pub struct DiskLook {
     pub looking_for: Option<Duration>,
 }
 
-impl Shard {
-    /// Records the result of a file system check, such as the free space, and reassesses the disk's health.
-    pub(crate) fn take_look(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
+/// The health and the free space of a shard's disk.
+#[derive(Debug, Default)]
+pub(crate) struct DiskMonitor {
+    health: DiskHealth,
+    room: Room,
+}
+
+/// The changes that [`DiskMonitor::assess`] has found.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskAssessment {
+    pub(crate) has_new_condition: bool,
+    /// The kinds of writes that the disk accepts, if they have changed.
+    pub(crate) new_state: Option<DiskState>,
+}
+
+impl DiskMonitor {
+    /// Records the result of a file system check, such as the free space.
+    pub(crate) fn take_look(&mut self, now: Now, look: DiskLook) {
         self.room = look.room;
-        self.disk.probing(look.looking_for.map(|age| since_start(now).saturating_sub(age)));
-        self.look_at_disk(now, out);
+        self.health.probing(look.looking_for.map(|age| since_start(now).saturating_sub(age)));
     }
 
-    /// Reassesses the disk's condition. Notifies the protocol core if this changes which kinds of writes are accepted.
-    pub(crate) fn look_at_disk(&mut self, now: Now, out: &mut Outputs) {
-        let before = self.disk.condition();
-        self.disk.reading(self.device_reads.unanswered_since().map(|since| since - Instant::default()));
-        let takes = self.disk.look(since_start(now), self.room);
-        if self.disk.condition() != before {
-            self.counters.disk_changes += 1;
-            self.log_condition();
-            let is_full = self.disk.condition() == DiskCondition::Full;
-            self.log.gives_room |= is_full;
-            self.jobs.take_back(StoreJob::new(move |store| store.set_full(is_full)));
-        }
-        if let Some(takes) = takes {
-            self.handle(now, Event::DiskChanged { state: state_of(takes) }, out);
-        }
+    /// Reassesses the disk's condition. `reading_since` is when the reads in progress last made progress.
+    pub(crate) fn assess(&mut self, now: Now, reading_since: Option<Instant>) -> DiskAssessment {
+        let before = self.condition();
+        self.health.reading(reading_since.map(|since| since - Instant::default()));
+        let takes = self.health.look(since_start(now), self.room);
+        DiskAssessment { has_new_condition: self.condition() != before, new_state: takes.map(state_of) }
     }
 
-    fn log_condition(&self) {
-        let DiskReport { condition, reason, .. } = self.disk.report();
-        let (shard, reason) = (self.index.0, reason.as_deref().unwrap_or_default());
+    pub(crate) fn log_condition(&self, shard: ShardIndex) {
+        let DiskReport { condition, reason, .. } = self.report();
+        let (shard, reason) = (shard.0, reason.as_deref().unwrap_or_default());
         match condition {
             DiskCondition::Writable => tracing::info!(shard, "the disk accepts writes again"),
             DiskCondition::Full => tracing::error!(shard, reason, "the disk is full: only deletes are accepted"),
@@ -61,12 +62,75 @@ impl Shard {
     }
 
     /// Returns when the disk's condition should next be reassessed, or `None` if only an event can change it.
-    pub(crate) fn next_disk_look(&self, now: Now) -> Option<Instant> {
-        self.disk.next_look(since_start(now)).map(|at| Instant::default() + at)
+    pub(crate) fn next_look(&self, now: Now) -> Option<Instant> {
+        self.health.next_look(since_start(now)).map(|at| Instant::default() + at)
     }
 
-    pub fn disk_report(&self) -> DiskReport {
-        self.disk.report()
+    #[inline]
+    pub(crate) fn condition(&self) -> DiskCondition {
+        self.health.condition()
+    }
+
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        self.condition() == DiskCondition::Full
+    }
+
+    pub(crate) fn report(&self) -> DiskReport {
+        self.health.report()
+    }
+}
+
+/// The writes that the disk's condition allows.
+impl DiskMonitor {
+    /// True if a write may begin. After a refusal this is false for a while.
+    #[inline]
+    pub(crate) fn may_try(&self, now: Now) -> bool {
+        self.health.may_try(since_start(now))
+    }
+
+    pub(crate) fn may_checkpoint(&self, bytes: u64) -> bool {
+        self.health.may_checkpoint(bytes)
+    }
+
+    #[inline]
+    pub(crate) fn may_refill(&self, now: Now) -> bool {
+        self.health.may_refill(since_start(now))
+    }
+
+    pub(crate) fn has_little_space(&self) -> bool {
+        self.room.is_little()
+    }
+
+    pub(crate) fn uses_reserve(&self) -> bool {
+        self.health.uses_reserve()
+    }
+
+    pub(crate) fn needs_reserve_for_relief(&self) -> bool {
+        self.health.needs_reserve_for_relief()
+    }
+}
+
+/// The start and the results of the log's tasks. Call [`DiskMonitor::assess`] after a result.
+impl DiskMonitor {
+    pub(crate) fn began(&mut self, now: Now) {
+        self.health.began(since_start(now));
+    }
+
+    pub(crate) fn written(&mut self, attempt: Attempt) {
+        self.health.written(attempt);
+    }
+
+    pub(crate) fn refused(&mut self, now: Now, attempt: Attempt, error: &StorageError) {
+        self.health.refused(attempt, error.trouble(), error.to_string(), since_start(now));
+    }
+
+    pub(crate) fn gave_room(&mut self, has_lent: bool) {
+        self.health.gave_room(has_lent);
+    }
+
+    pub(crate) fn refilled(&mut self, now: Now, has_reserve: bool) {
+        self.health.refilled(has_reserve, since_start(now));
     }
 }
 
@@ -76,4 +140,9 @@ fn state_of(takes: Takes) -> DiskState {
         Takes::Deletes => DiskState::Full,
         Takes::Nothing => DiskState::Failing,
     }
+}
+
+/// Converts `now` to a duration since the start, the time format that [`DiskHealth`] uses.
+fn since_start(now: Now) -> Duration {
+    now.instant - Instant::default()
 }

@@ -11,14 +11,17 @@
 
 use core::time::Duration;
 
-use rondo_protocol::Event;
 use rondo_protocol::now::{Instant, Now};
-use rondo_storage::{Attempt, Batch, DeviceOperation, DiskCondition, SegmentId, StoreJob, StoreRequest, WriteFailure};
+use rondo_storage::{Attempt, Batch, DiskCondition, SegmentId, ShardStore};
 
-use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
-use crate::log::{HousekeepingTask, LogDone, LogTask, WriterTask};
-use crate::output::{Output, Outputs};
-use crate::shard::{Shard, ShardPhase};
+use super::write_throttle::WriteThrottle;
+use super::{HousekeepingTask, LogDone, WriterTask};
+use crate::disk::DiskMonitor;
+use crate::disk::device_share::DeviceShare;
+use crate::limits::STOP_TRIES_FOR;
+use crate::phase::ShardPhase;
+use crate::store::checkpoint::Checkpoint;
+use crate::store::wounds::WoundRecorder;
 
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
@@ -32,25 +35,17 @@ pub(crate) struct LogState {
     has_just_written: bool,
     /// When the write of the last batch began.
     began_at: Instant,
-    /// When the last batch became durable.
-    pub(crate) written_at: Instant,
     /// A batch that the disk has refused, kept until it is retried.
     held: Option<Batch>,
     /// True once the shard has tried to preallocate the log's emergency disk space. The shard serves even if that
     /// failed, because the space is needed only when the disk is full.
     has_looked_for_reserve: bool,
     /// True if the disk is full and the log should release some space, so that deletes can still be written.
-    pub(crate) gives_room: bool,
-    /// True if the set of wounds (ranges with lost data) has changes that are not yet recorded durably.
-    pub(crate) owes_wounds: bool,
-    /// True if a newly found data loss is not yet recorded durably. Until then the damaged object must not be
-    /// overwritten: after a crash, it would be the only evidence of the loss.
-    pub(crate) has_unrecorded_loss: bool,
-    note_not_before: Instant,
+    gives_room: bool,
     stopping_since: Option<Instant>,
     /// True once the log is being sealed (closed for shutdown). From then on the protocol core receives no event that
     /// could make it append to the log.
-    pub(crate) is_sealing: bool,
+    is_sealing: bool,
     end: End,
 }
 
@@ -65,245 +60,220 @@ enum End {
     Told { is_durable: bool },
 }
 
-impl Shard {
-    /// Starts the next task of the writer and of the housekeeper, if they are idle.
-    pub(crate) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
-        if self.log.is_sealing || self.give_up_log(now) {
-            return;
-        }
-        if !self.log.is_busy
-            && let Some(task) = self.next_of_writer(now)
-        {
-            self.log.is_busy = true;
-            self.log.has_just_written = matches!(task, WriterTask::Write { .. });
-            out.push(Output::Log(LogTask::Writer(task)));
-        }
-        if !self.log.is_housekeeping
-            && let Some(task) = self.next_of_housekeeper(now)
-        {
-            self.log.is_housekeeping = true;
-            out.push(Output::Log(LogTask::Housekeeping(task)));
-        }
-    }
+/// The parts of a shard that the tasks of the log's writer depend on.
+pub(crate) struct WriterInputs<'a> {
+    pub(crate) phase: ShardPhase,
+    pub(crate) store: &'a mut ShardStore,
+    pub(crate) checkpoint: &'a Checkpoint,
+    pub(crate) throttle: &'a mut WriteThrottle,
+    pub(crate) disk: &'a mut DiskMonitor,
+    pub(crate) device: &'a mut DeviceShare,
+}
 
-    fn next_of_writer(&mut self, now: Now) -> Option<WriterTask> {
-        let writes_first = !self.log.has_just_written;
-        (if writes_first { self.next_write(now) } else { None })
-            .or_else(|| self.next_give(now))
-            .or_else(|| self.next_refill(now))
-            .or_else(|| if writes_first { None } else { self.next_write(now) })
-    }
+/// The parts of a shard that the tasks of the log's housekeeper depend on.
+pub(crate) struct HousekeeperInputs<'a> {
+    pub(crate) phase: ShardPhase,
+    pub(crate) store: &'a ShardStore,
+    pub(crate) disk: &'a DiskMonitor,
+    pub(crate) checkpoint: &'a mut Checkpoint,
+    pub(crate) wounds: &'a mut WoundRecorder,
+}
 
-    fn next_of_housekeeper(&mut self, now: Now) -> Option<HousekeepingTask> {
-        self.next_note(now).or_else(|| self.next_finish(now)).or_else(|| self.next_spare()).or_else(|| self.next_seal())
+/// The tasks of the writer.
+impl LogState {
+    /// Starts the writer's next task, if the writer is idle.
+    #[inline]
+    pub(crate) fn begin_writer_task(&mut self, now: Now, inputs: &mut WriterInputs<'_>) -> Option<WriterTask> {
+        if self.is_busy {
+            return None;
+        }
+        let writes_first = !self.has_just_written;
+        let task = (if writes_first { self.next_write(now, inputs) } else { None })
+            .or_else(|| self.next_give(now, inputs))
+            .or_else(|| self.next_refill(now, inputs.disk))
+            .or_else(|| if writes_first { None } else { self.next_write(now, inputs) })?;
+        self.is_busy = true;
+        self.has_just_written = matches!(task, WriterTask::Write { .. });
+        Some(task)
     }
 
     /// Returns the next batch to write to the log. A batch that the disk has refused comes first, as soon as it may be
     /// retried. A new batch is formed only if there is no refused one.
-    fn next_write(&mut self, now: Now) -> Option<WriterTask> {
-        if self.log.held.is_some() && !self.disk.may_try(since_start(now)) {
+    fn next_write(&mut self, now: Now, inputs: &mut WriterInputs<'_>) -> Option<WriterTask> {
+        let WriterInputs { phase, store, checkpoint, throttle, disk, device } = inputs;
+        if self.held.is_some() && !disk.may_try(now) {
             return None;
         }
-        let batch = self.log.held.take().or_else(|| self.take_throttled_batch(now.instant))?;
+        let batch = self.held.take().or_else(|| {
+            let batch = throttle.take_batch(now.instant, *phase, store, checkpoint)?;
+            device.note_logged(batch.payload_bytes() as u64);
+            Some(batch)
+        })?;
         debug_assert!(
-            batch.first_lsn() <= self.store.committed_lsn().next(),
+            batch.first_lsn() <= store.committed_lsn().next(),
             "invariant 3 of the turn: a batch begins before the previous one is durable"
         );
-        self.disk.began(since_start(now));
-        self.log.began_at = now.instant;
-        let attempt = if self.disk.uses_reserve() { Attempt::CommitFromReserve } else { Attempt::Commit };
+        disk.began(now);
+        self.began_at = now.instant;
+        let attempt = if disk.uses_reserve() { Attempt::CommitFromReserve } else { Attempt::Commit };
         Some(WriterTask::Write { batch, attempt })
     }
 
-    fn next_note(&mut self, now: Now) -> Option<HousekeepingTask> {
-        if !self.log.owes_wounds || now.instant < self.log.note_not_before {
-            return None;
-        }
-        self.log.owes_wounds = false;
-        Some(HousekeepingTask::NoteWounds(self.store.wounds().clone()))
-    }
-
-    /// Returns the operation that records a finished checkpoint (memtable flush) in the manifest, if there is one.
-    /// Returns `None` while data losses are waiting to be recorded, because they must come first.
-    fn next_finish(&mut self, now: Now) -> Option<HousekeepingTask> {
-        let is_ready = !self.log.owes_wounds && self.disk.may_try(since_start(now));
-        let table = self.checkpoint.applied.take_if(|_| is_ready)?;
-        let keeps_spare = self.disk.condition() != DiskCondition::Full;
-        Some(HousekeepingTask::FinishCheckpoint { table, keeps_spare })
-    }
-
-    fn next_spare(&mut self) -> Option<HousekeepingTask> {
-        let ending = self.log.ending.take()?;
-        let is_wanted = self.disk.condition() == DiskCondition::Writable && self.phase != ShardPhase::Stopping;
-        (is_wanted && self.log.prepared_after.replace(ending) != Some(ending)).then_some(HousekeepingTask::PrepareSpare)
-    }
-
     /// Waits for the housekeeper, which may be creating the spare segment that this task deletes.
-    fn next_give(&mut self, now: Now) -> Option<WriterTask> {
-        if self.log.is_housekeeping || !core::mem::take(&mut self.log.gives_room) {
+    fn next_give(&mut self, now: Now, inputs: &mut WriterInputs<'_>) -> Option<WriterTask> {
+        if self.is_housekeeping || !core::mem::take(&mut self.gives_room) {
             return None;
         }
-        self.disk.began(since_start(now));
-        let lends_reserve = self.disk.needs_reserve_for_relief() && self.would_free_room();
+        inputs.disk.began(now);
+        let lends_reserve = inputs.disk.needs_reserve_for_relief() && inputs.checkpoint.would_free_room(inputs.store);
         Some(WriterTask::GiveRoom { lends_reserve })
     }
 
-    fn next_refill(&mut self, now: Now) -> Option<WriterTask> {
-        let is_first = !self.log.has_looked_for_reserve && !self.room.is_little();
-        if !is_first && !self.disk.may_refill(since_start(now)) {
+    fn next_refill(&mut self, now: Now, disk: &mut DiskMonitor) -> Option<WriterTask> {
+        let is_first = !self.has_looked_for_reserve && !disk.has_little_space();
+        if !is_first && !disk.may_refill(now) {
             return None;
         }
-        self.log.has_looked_for_reserve = true;
-        self.disk.began(since_start(now));
+        self.has_looked_for_reserve = true;
+        disk.began(now);
         Some(WriterTask::RefillReserve)
     }
 
+    /// Makes the writer release some of the log's space, because the disk is full.
+    pub(crate) fn give_room(&mut self) {
+        self.gives_room = true;
+    }
+}
+
+/// The tasks of the housekeeper.
+impl LogState {
+    /// Starts the housekeeper's next task, if the housekeeper is idle.
+    #[inline]
+    pub(crate) fn begin_housekeeping_task(
+        &mut self,
+        now: Now,
+        inputs: HousekeeperInputs<'_>,
+    ) -> Option<HousekeepingTask> {
+        if self.is_housekeeping {
+            return None;
+        }
+        let HousekeeperInputs { phase, store, disk, checkpoint, wounds } = inputs;
+        let task = wounds
+            .take_due(now.instant, store)
+            .map(HousekeepingTask::NoteWounds)
+            .or_else(|| next_finish(now, checkpoint, wounds, disk))
+            .or_else(|| self.next_spare(phase, disk))
+            .or_else(|| self.next_seal(phase, store))?;
+        self.is_housekeeping = true;
+        Some(task)
+    }
+
+    fn next_spare(&mut self, phase: ShardPhase, disk: &DiskMonitor) -> Option<HousekeepingTask> {
+        let ending = self.ending.take()?;
+        let is_wanted = disk.condition() == DiskCondition::Writable && phase != ShardPhase::Stopping;
+        (is_wanted && self.prepared_after.replace(ending) != Some(ending)).then_some(HousekeepingTask::PrepareSpare)
+    }
+
     /// During shutdown, returns the operation that records the end of the log, once all records are durable.
-    fn next_seal(&mut self) -> Option<HousekeepingTask> {
-        self.log.is_sealing = self.phase == ShardPhase::Stopping && !self.log.is_busy && self.is_durable();
-        self.log.is_sealing.then_some(HousekeepingTask::Seal)
+    fn next_seal(&mut self, phase: ShardPhase, store: &ShardStore) -> Option<HousekeepingTask> {
+        self.is_sealing = phase == ShardPhase::Stopping && !self.is_busy && is_durable(store);
+        self.is_sealing.then_some(HousekeepingTask::Seal)
+    }
+}
+
+/// The results of tasks.
+impl LogState {
+    /// Marks the writer or the housekeeper as idle, whichever has returned `done`.
+    pub(crate) fn end_task(&mut self, done: &LogDone) {
+        let is_busy = if done.is_of_housekeeping() { &mut self.is_housekeeping } else { &mut self.is_busy };
+        debug_assert!(*is_busy, "invariant 3 of the turn: a log task ends, but none is in progress");
+        *is_busy = false;
+    }
+
+    /// Records that the batch is durable, and returns how long its write took. `ending` is the open segment, if it is
+    /// nearly full and has no successor.
+    pub(crate) fn written(&mut self, now: Instant, ending: Option<SegmentId>) -> Duration {
+        self.ending = ending;
+        now - self.began_at
+    }
+
+    /// Keeps a batch that the disk has refused, for a retry.
+    pub(crate) fn refused(&mut self, batch: Batch) {
+        self.held = Some(batch);
+    }
+
+    /// True if everything appended is durable and no task of the log is in progress.
+    pub(crate) fn is_idle(&self, store: &ShardStore) -> bool {
+        !self.is_busy && !self.is_housekeeping && is_durable(store)
+    }
+}
+
+/// The shutdown.
+impl LogState {
+    #[inline]
+    pub(crate) fn is_sealing(&self) -> bool {
+        self.is_sealing
     }
 
     /// Ends the log without a seal if the disk has refused a stopping shard's last records for [`STOP_TRIES_FOR`].
     /// Returns true in that case.
-    fn give_up_log(&mut self, now: Now) -> bool {
-        if self.phase != ShardPhase::Stopping || self.log.held.is_none() {
+    #[inline]
+    pub(crate) fn give_up(&mut self, now: Instant, phase: ShardPhase) -> bool {
+        if phase != ShardPhase::Stopping || self.held.is_none() {
             return false;
         }
-        let since = *self.log.stopping_since.get_or_insert(now.instant);
-        if STOP_TRIES_FOR <= now.instant - since && !self.log.is_housekeeping && !self.log.is_busy {
-            self.log.is_sealing = true;
-            self.log.end = End::Sealed { is_durable: false };
+        let since = *self.stopping_since.get_or_insert(now);
+        if STOP_TRIES_FOR <= now - since && !self.is_housekeeping && !self.is_busy {
+            self.is_sealing = true;
+            self.end = End::Sealed { is_durable: false };
         }
-        self.log.is_sealing
+        self.is_sealing
     }
 
-    /// True if everything appended is durable.
-    fn is_durable(&self) -> bool {
-        self.store.committed_lsn() == self.store.last_lsn()
+    /// Records that the task [`HousekeepingTask::Seal`] has ended.
+    pub(crate) fn sealed(&mut self) {
+        self.end = End::Sealed { is_durable: true };
     }
 
-    /// Tells the store thread to stop once the log is sealed.
-    pub(crate) fn end_store_thread(&mut self, out: &mut Outputs) {
-        if let End::Sealed { is_durable } = self.log.end {
-            self.log.end = End::Told { is_durable };
-            if !self.cold_reads.has_ended {
-                out.push(Output::Store(StoreRequest::Stop));
-            }
-        }
+    /// Returns true once after the log is sealed. The caller must then tell the store thread to stop.
+    #[inline]
+    pub(crate) fn take_stop(&mut self) -> bool {
+        let End::Sealed { is_durable } = self.end else { return false };
+        self.end = End::Told { is_durable };
+        true
     }
 
-    /// Sends the stop command again, because the store thread's queue was full.
-    pub(crate) fn notify_end_again(&mut self) {
-        if let End::Told { is_durable } = self.log.end {
-            self.log.end = End::Sealed { is_durable };
+    /// Makes the stop command due again, because the store thread's queue was full.
+    pub(crate) fn repeat_stop(&mut self) {
+        if let End::Told { is_durable } = self.end {
+            self.end = End::Sealed { is_durable };
         }
     }
 
-    /// Returns whether the shard has stopped cleanly, or `None` if it has not finished stopping. A stop is clean if all
-    /// log records are durable and no data was lost. Only then may the restarted node reuse its incarnation number,
-    /// which is part of its version IDs.
-    pub fn ended(&self) -> Option<bool> {
-        match self.log.end {
-            End::Told { is_durable } if self.cold_reads.has_ended => Some(is_durable && self.core.may_keep_actor()),
-            End::No | End::Sealed { .. } | End::Told { .. } => None,
-        }
-    }
-
-    /// True if everything appended is durable and no task of the log is in progress.
-    pub fn is_log_idle(&self) -> bool {
-        !self.log.is_busy && !self.log.is_housekeeping && self.is_durable()
-    }
-
-    /// Handles the result of an operation of the log writer. Call [`Shard::end_turn`] afterwards.
-    pub fn log_done(&mut self, now: Now, done: LogDone, out: &mut Outputs) {
-        let is_busy = if done.is_of_housekeeping() { &mut self.log.is_housekeeping } else { &mut self.log.is_busy };
-        debug_assert!(*is_busy, "invariant 3 of the turn: a log task ends, but none is in progress");
-        *is_busy = false;
-        match done {
-            LogDone::Written { upto, bytes, attempt, ending } => {
-                self.log.ending = ending;
-                self.disk.written(attempt);
-                self.look_at_disk(now, out);
-                self.log.written_at = now.instant;
-                self.device.meter.note_operation(DeviceOperation::LogSync, now.instant - self.log.began_at);
-                self.counters.wal_syncs += 1;
-                self.counters.wal_bytes += bytes as u64;
-                self.store.committed(upto);
-                self.handle(now, Event::Durable { upto }, out);
-            }
-            LogDone::Refused(WriteFailure { batch, error }, attempt) => {
-                self.log.held = Some(batch);
-                self.counters.wal_refusals += 1;
-                self.disk.refused(attempt, error.trouble(), error.to_string(), since_start(now));
-                self.look_at_disk(now, out);
-            }
-            LogDone::CheckpointFinished(table) => {
-                self.disk.written(Attempt::Checkpoint);
-                self.look_at_disk(now, out);
-                self.take_checkpointed(now, &table);
-                self.maintenance.is_stale = true;
-            }
-            LogDone::CheckpointRefused { table, error } => {
-                tracing::warn!(shard = self.index.0, %error, "cannot finish flushing recent writes to the data files; \
-                    retrying");
-                self.store.checkpoint_failed();
-                self.checkpoint.applied = Some(table);
-                self.disk.refused(Attempt::Checkpoint, error.trouble(), error.to_string(), since_start(now));
-                self.look_at_disk(now, out);
-            }
-            LogDone::WoundsNoted(Ok((wounds, count))) => {
-                self.cursor_saver.wounds_noted = count;
-                // Clear the flag, unless more damage was found while the manifest was being written.
-                self.log.has_unrecorded_loss &= self.log.owes_wounds;
-                out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
-            }
-            LogDone::WoundsNoted(Err(error)) => {
-                tracing::warn!(
-                    shard = self.index.0,
-                    %error,
-                    "cannot record on disk which key ranges this replica has lost; retrying"
-                );
-                self.log.owes_wounds = true;
-                self.log.note_not_before = now.instant + NOTE_AGAIN_AFTER;
-            }
-            LogDone::RoomGiven(given) => {
-                if let Err(error) = &given {
-                    tracing::warn!(
-                        shard = self.index.0,
-                        %error,
-                        "cannot release the disk space reserved for the write-ahead log"
-                    );
-                }
-                self.disk.gave_room(!matches!(given, Ok(false)));
-                self.look_at_disk(now, out);
-            }
-            LogDone::Refilled(refilled) => {
-                if let Err(error) = &refilled {
-                    tracing::warn!(shard = self.index.0, %error, "cannot reserve disk space for the write-ahead log");
-                }
-                self.disk.refilled(matches!(refilled, Ok(true)), since_start(now));
-                self.look_at_disk(now, out);
-            }
-            LogDone::SparePrepared(Ok(())) => {}
-            LogDone::SparePrepared(Err(error)) => {
-                tracing::debug!(shard = self.index.0, %error, "cannot prepare the next log segment in advance");
-            }
-            LogDone::Sealed(sealed) => {
-                if let Err(error) = sealed {
-                    tracing::warn!(
-                        shard = self.index.0,
-                        %error,
-                        "cannot record the end position of the write-ahead log at shutdown; shutting down anyway"
-                    );
-                }
-                self.log.end = End::Sealed { is_durable: true };
-            }
+    /// Returns whether all records are durable, or `None` until the store thread has been told to stop.
+    pub(crate) fn ended(&self) -> Option<bool> {
+        match self.end {
+            End::Told { is_durable } => Some(is_durable),
+            End::No | End::Sealed { .. } => None,
         }
     }
 }
 
-/// Converts `now` to a duration since the start, the time format that [`DiskHealth`](rondo_storage::DiskHealth) uses.
-pub(crate) fn since_start(now: Now) -> Duration {
-    now.instant - Instant::default()
+/// Returns the operation that records a finished checkpoint (memtable flush) in the manifest, if there is one.
+/// Returns `None` while data losses are waiting to be recorded, because they must come first.
+fn next_finish(
+    now: Now,
+    checkpoint: &mut Checkpoint,
+    wounds: &WoundRecorder,
+    disk: &DiskMonitor,
+) -> Option<HousekeepingTask> {
+    if wounds.has_changes() || !disk.may_try(now) {
+        return None;
+    }
+    Some(HousekeepingTask::FinishCheckpoint { table: checkpoint.take_applied()?, keeps_spare: !disk.is_full() })
+}
+
+/// True if everything appended is durable.
+fn is_durable(store: &ShardStore) -> bool {
+    store.committed_lsn() == store.last_lsn()
 }

@@ -11,10 +11,11 @@
 use core::time::Duration;
 
 use rondo_protocol::now::Instant;
-use rondo_storage::Batch;
+use rondo_storage::{Batch, ShardStore};
 
 use crate::limits::{FREE_MEMTABLE_BATCHES, PENDING_BATCHES_MAX, THROTTLED_BATCH_BYTES_MIN, WRITES_WAIT_MAX};
-use crate::shard::{Shard, ShardPhase};
+use crate::phase::ShardPhase;
+use crate::store::checkpoint::Checkpoint;
 
 const MIB: f64 = (1 << 20) as f64;
 /// Delays add up to this much before a batch waits, because a timer cannot end a shorter wait in time.
@@ -24,13 +25,86 @@ const DEBT_FREE: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(crate) struct WriteThrottle {
     /// The least time that logging one MiB must take, as the sorted store last reported it.
-    pub(crate) delay_per_mib: Duration,
+    delay_per_mib: Duration,
     paid_until: Instant,
     /// Since when a batch has been delayed, by a checkpoint or by compaction.
     waiting_since: Option<Instant>,
+    /// When the last batch became durable.
+    written_at: Instant,
+    /// The sum of all delays, in microseconds.
+    delayed_micros: u64,
 }
 
 impl WriteThrottle {
+    pub(crate) fn set_delay(&mut self, delay_per_mib: Duration) {
+        self.delay_per_mib = delay_per_mib;
+    }
+
+    /// True if compaction is behind, and limits the rate of the log.
+    pub(crate) fn limits_rate(&self) -> bool {
+        !self.delay_per_mib.is_zero()
+    }
+
+    /// The time until which the next log batch must wait; `None` if it need not wait.
+    #[inline]
+    pub(crate) fn batch_waits_until(
+        &self,
+        now: Instant,
+        phase: ShardPhase,
+        store: &ShardStore,
+        checkpoint: &Checkpoint,
+    ) -> Option<Instant> {
+        let until = self.written_at + WRITES_WAIT_MAX;
+        let for_checkpoint = (now < until && checkpoint.is_outpaced(now, store)).then_some(until);
+        for_checkpoint.max(self.wait_until(now)).filter(|_| phase != ShardPhase::Stopping)
+    }
+
+    /// Takes the next batch of pending records, unless it must wait.
+    #[inline]
+    pub(crate) fn take_batch(
+        &mut self,
+        now: Instant,
+        phase: ShardPhase,
+        store: &mut ShardStore,
+        checkpoint: &Checkpoint,
+    ) -> Option<Batch> {
+        if !store.has_pending() {
+            return None;
+        }
+        if let Some(until) = self.batch_waits_until(now, phase, store, checkpoint) {
+            debug_assert!(until <= now + WRITES_WAIT_MAX, "invariant 1 of the throttle: a batch waits too long");
+            self.waiting_since.get_or_insert(now);
+            return None;
+        }
+        if let Some(since) = self.waiting_since.take() {
+            self.delayed_micros += (now - since).as_micros() as u64;
+        }
+        let batch = store.take_batch_of(self.next_batch_bytes(now, phase, store, checkpoint))?;
+        self.charge(batch.payload_bytes(), now);
+        Some(batch)
+    }
+
+    /// Records that a batch has become durable.
+    pub(crate) fn written(&mut self, now: Instant) {
+        self.written_at = now;
+    }
+
+    #[inline]
+    pub(crate) fn delayed_micros(&self) -> u64 {
+        self.delayed_micros
+    }
+
+    fn next_batch_bytes(&self, now: Instant, phase: ShardPhase, store: &ShardStore, checkpoint: &Checkpoint) -> usize {
+        if phase == ShardPhase::Stopping {
+            return usize::MAX;
+        }
+        let for_checkpoint = match checkpoint.is_outpaced(now, store) {
+            true => (store.memtable_free_bytes() / FREE_MEMTABLE_BATCHES).max(THROTTLED_BATCH_BYTES_MIN),
+            false => usize::MAX,
+        };
+        for_checkpoint.min(self.batch_bytes()).max(store.pending_bytes() / PENDING_BATCHES_MAX)
+    }
+
     fn wait_until(&self, now: Instant) -> Option<Instant> {
         (now + DEBT_FREE < self.paid_until).then(|| now + (self.paid_until - now - DEBT_FREE))
     }
@@ -43,45 +117,6 @@ impl WriteThrottle {
     fn charge(&mut self, bytes: usize, now: Instant) {
         let delay = self.delay_per_mib.mul_f64(bytes as f64 / MIB);
         self.paid_until = (self.paid_until.max(now) + delay).min(now + WRITES_WAIT_MAX + DEBT_FREE);
-    }
-}
-
-impl Shard {
-    /// The time until which the next log batch must wait; `None` if it need not wait.
-    pub(crate) fn writes_wait_until(&self, now: Instant) -> Option<Instant> {
-        let until = self.log.written_at + WRITES_WAIT_MAX;
-        let for_checkpoint = (now < until && self.outpaces_checkpoint(now)).then_some(until);
-        for_checkpoint.max(self.throttle.wait_until(now)).filter(|_| self.phase != ShardPhase::Stopping)
-    }
-
-    /// Takes the next batch of pending records, unless it must wait.
-    pub(crate) fn take_throttled_batch(&mut self, now: Instant) -> Option<Batch> {
-        if !self.store.has_pending() {
-            return None;
-        }
-        if let Some(until) = self.writes_wait_until(now) {
-            debug_assert!(until <= now + WRITES_WAIT_MAX, "invariant 1 of the throttle: a batch waits too long");
-            self.throttle.waiting_since.get_or_insert(now);
-            return None;
-        }
-        if let Some(since) = self.throttle.waiting_since.take() {
-            self.counters.writes_delayed_micros += (now - since).as_micros() as u64;
-        }
-        let batch = self.store.take_batch_of(self.batch_bytes(now))?;
-        self.throttle.charge(batch.payload_bytes(), now);
-        self.device.meter.note_logged(batch.payload_bytes() as u64);
-        Some(batch)
-    }
-
-    fn batch_bytes(&self, now: Instant) -> usize {
-        if self.phase == ShardPhase::Stopping {
-            return usize::MAX;
-        }
-        let for_checkpoint = match self.outpaces_checkpoint(now) {
-            true => (self.store.memtable_free_bytes() / FREE_MEMTABLE_BATCHES).max(THROTTLED_BATCH_BYTES_MIN),
-            false => usize::MAX,
-        };
-        for_checkpoint.min(self.throttle.batch_bytes()).max(self.store.pending_bytes() / PENDING_BATCHES_MAX)
     }
 }
 

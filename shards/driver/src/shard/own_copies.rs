@@ -19,24 +19,24 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, ShardCore};
 use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 
+use super::Shard;
 use crate::clients::{LocalReads, OwnAnswer};
-use crate::shard::Shard;
 use crate::store::shortcuts::Shortcut;
 
 /// A prefetch batch: the tokens of up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
 #[derive(Debug)]
-pub(crate) struct Expected {
+pub(super) struct Expected {
     purpose: Purpose,
     places: [u128; FETCHED_TOGETHER_MAX],
     count: usize,
 }
 
 impl Expected {
-    pub(crate) fn new(purpose: Purpose) -> Expected {
+    pub(super) fn new(purpose: Purpose) -> Expected {
         Expected { purpose, places: [0; FETCHED_TOGETHER_MAX], count: 0 }
     }
 
-    pub(crate) fn add(&mut self, token: Token) {
+    pub(super) fn add(&mut self, token: Token) {
         self.places[self.count] = token.0;
         self.count += 1;
     }
@@ -91,7 +91,7 @@ impl Shard {
 
     /// Prefetches the objects for each batch of keys into the CPU cache. A batch with a single key is skipped, because
     /// prefetching it gains nothing.
-    pub(crate) fn expect_all(&self, all: &[Expected]) {
+    pub(super) fn expect_all(&self, all: &[Expected]) {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
             self.store.prefetch(&places[..*count], *purpose);
             if *purpose == Purpose::Write {
@@ -103,7 +103,7 @@ impl Shard {
     /// Fast path that answers a get from memory. Used for gets forwarded by another shard, and for gets inside a batch.
     /// Returns `None` if the request must take the normal path through the protocol core.
     #[inline]
-    pub(crate) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
+    pub(super) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
         let DataRequest::Get { key, options } = &request.request else { return None };
         // Skip the fast path if the request has already timed out. The protocol core then refuses it.
         if request.arrived + REQUEST_TIMEOUT_DEFAULT <= now.instant {
@@ -114,7 +114,7 @@ impl Shard {
 
     /// Fast path that answers another node's read of `key` from memory. Returns `None` if the read must take the normal
     /// path through the protocol core. `cover` is then left set only if it covers the key, and the peer checks that.
-    pub(crate) fn answer_fetch(
+    pub(super) fn answer_fetch(
         &mut self,
         now: Now,
         (from, stamp): (PeerShard, Stamp),
@@ -139,7 +139,7 @@ impl Shard {
                     *cover = Some(asked);
                     return None;
                 }
-                self.note_shortcut(|| Shortcut::Covered { peer: from, ticket, key: key.clone() });
+                self.shortcuts.note(|| Shortcut::Covered { peer: from, ticket, key: key.clone() });
                 FetchAnswer::Covered
             }
         };
@@ -149,7 +149,8 @@ impl Shard {
 
     /// True if the holder of `cursor` has merged this shard's object of `key`, which must not be in memory.
     fn is_covered(&self, key: &ObjectKey, cursor: RepairCursor) -> bool {
-        let merged_upto = self.core.merged_by_peer(key.borrowed(), cursor).filter(|_| !self.log.has_unrecorded_loss);
+        let merged_upto =
+            self.core.merged_by_peer(key.borrowed(), cursor).filter(|_| !self.wounds.has_unrecorded_loss());
         merged_upto.is_some_and(|lsn| self.store.has_nothing_after(key.token().0, lsn))
     }
 }

@@ -4,17 +4,17 @@ use bytes::BytesMut;
 use rondo_protocol::cluster::Words;
 use rondo_protocol::event::LoadResult;
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
-use rondo_protocol::node::PeerShard;
+use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::Now;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::{DecodeError, PeerVersion, decode_message, next_frame};
 use rondo_storage::{FETCHED_TOGETHER_MAX, Purpose};
 
+use super::Shard;
 use super::own_copies::Expected;
-use crate::calls::CallAnswer;
+use crate::calls::{CallAnswer, Calls};
 use crate::output::Outputs;
-use crate::shard::Shard;
 
 impl Shard {
     /// Decodes and handles all complete messages in `said`, the bytes received from `from`.
@@ -28,7 +28,7 @@ impl Shard {
         said: &mut BytesMut,
         out: &mut Outputs,
     ) -> Result<(), DecodeError> {
-        let (version, mut words) = (self.links.version(link), Words::default());
+        let (version, mut words) = (self.peers.links().version(link), Words::default());
         let mut heard = core::mem::take(&mut self.heard);
         let mut decoded = Ok(true);
         while let Ok(true) = decoded {
@@ -45,8 +45,17 @@ impl Shard {
         }
         self.heard = heard;
         decoded?;
-        self.links.heard(link, words, now.instant, &mut self.link_actions);
+        self.peers.update(|links, actions| links.heard(link, words, now.instant, actions));
         Ok(())
+    }
+
+    /// Requests the current topology from the node `from`, if its message carried a newer topology version (`epoch`)
+    /// than this shard knows.
+    #[inline]
+    fn notice_epoch(&mut self, now: Now, from: NodeId, epoch: u64, out: &mut Outputs) {
+        if self.core.epoch() < epoch {
+            self.with_control(now, out, |control, cx| control.on_newer_epoch(cx, from, epoch));
+        }
     }
 
     /// Prefetches into the CPU cache the stored objects and the in-progress operations that these peer messages refer
@@ -79,22 +88,31 @@ impl Shard {
             && let Some(answer) = self.answer_fetch(now, (from, stamp), (*ticket, key), *digest_only, cover)
         {
             let answer = PeerMessage::Fetched { ticket: *ticket, answer };
-            return self.links.send(from, stamp.epoch, answer, now.instant, &mut self.link_actions);
+            return self.peers.send(from, stamp.epoch, answer, now.instant);
         }
         match message {
-            PeerMessage::Gossip { gossip } => self.on_gossip(now, from.node, stamp.epoch, gossip),
-            PeerMessage::Agree { word } => self.on_agreement_message(now, from.node, *word, out),
-            PeerMessage::Quotas { report } => self.on_quota_report(now.instant, from.node, *report),
-            PeerMessage::Call { ticket, kind, body } => self.on_call(from.node, (ticket, kind, body), out),
+            PeerMessage::Gossip { gossip } => {
+                self.with_control(now, out, |control, cx| control.on_gossip(cx, from.node, stamp.epoch, gossip));
+            }
+            PeerMessage::Agree { word } => {
+                self.with_control(now, out, |control, cx| control.on_agreement_message(cx, from.node, *word));
+            }
+            // Only the node's first shard accepts these. It is the only shard on which `control` is set.
+            PeerMessage::Quotas { .. } | PeerMessage::Call { .. } if self.control.is_none() => {}
+            PeerMessage::Quotas { report } => self.quotas.on_report(now.instant, from.node, *report),
+            PeerMessage::Call { ticket, kind, body } => Calls::on_call(from.node, (ticket, kind, body), out),
             PeerMessage::Called { ticket, status, body } => {
-                self.on_call_answer(from.node, ticket, CallAnswer { status, body }, out);
+                self.calls.on_answer(from.node, ticket, CallAnswer { status, body }, out);
             }
             message => {
                 let known = match &message {
                     PeerMessage::Replicate { key, object, .. } => {
                         match self.store.in_memory(key.token().0, key.routed()) {
                             // A merge with no object has the same result as one with an earlier object.
-                            None if self.overwrites(key, object) => Some(LoadResult::Nothing),
+                            None if self.floor.overwrites(key, object, &self.core, &mut self.shortcuts) => {
+                                self.counters.blind_overwrites += 1;
+                                Some(LoadResult::Nothing)
+                            }
                             found => self.load_result_of(key, found),
                         }
                     }

@@ -1,14 +1,30 @@
-//! Collects a shard's health problems from the protocol core, the disk and the storage engine.
+//! Collects from the parts of a shard what it reports to operators, to the first shard and to clients.
 
-use rondo_protocol::now::Now;
+use std::sync::Arc;
+
+use rondo_protocol::cluster::gossip::MemberView;
+use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{Planted, is_planted};
-use rondo_protocol::ring::{ReplicaGroup, Token, VNode, shard_of};
+use rondo_protocol::topology::BackupAge;
 use rondo_protocol::trouble::{Trouble, Troubles};
-use rondo_storage::{DiskCondition, Wound};
+use rondo_protocol::view::Keyspace;
+use rondo_protocol::wire::gossip::{NodeDetails, NodeState};
+use rondo_protocol::wire::{ServerHello, SyncState, TopologyReply};
+use rondo_redis::ClusterNodes;
+use rondo_storage::catalogue::CatalogueReport;
+use rondo_storage::{DiskCondition, DiskReport};
 
-use crate::shard::Shard;
+use super::Shard;
+use crate::cluster::control::Control;
+use crate::cluster::introduction::Introduction;
+use crate::cluster::placement::{has_lost_only_copy, keys_in_cluster};
+use crate::cluster::redis_cluster::{redis_nodes, refuses_redis_writes};
+use crate::store::maintenance::MaintenanceReport;
+use crate::store::sibling_keys::SiblingKey;
 
+/// The state of this shard.
 impl Shard {
+    /// Collects the shard's health problems from the protocol core, the disk and the storage engine.
     pub fn troubles(&self, now: Now) -> Troubles {
         let core = self.core.troubles(now).iter();
         let disk = match self.disk.condition() {
@@ -18,27 +34,124 @@ impl Shard {
             DiskCondition::Stalled => Some(Trouble::DiskStalled),
         };
         let store = self.store_trouble().map(|_| Trouble::StoreDown);
-        let backlog = self.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
-        let lost = self.has_lost_only_copy() && !is_planted(Planted::SoleLossUnreported);
-        let lost = lost.then_some(Trouble::DataLost);
+        let backlog = self.maintenance.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
+        let lost = has_lost_only_copy(self.view(), self.store.wounds(), self.index, self.introduction.shards);
+        let lost = (lost && !is_planted(Planted::SoleLossUnreported)).then_some(Trouble::DataLost);
         // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
         // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
         core.filter(is_told).chain(disk).chain(store).chain(backlog).chain(lost).collect()
     }
 
-    /// True if the shard has lost data in a range in which it holds the only copy of some keyspace.
-    fn has_lost_only_copy(&self) -> bool {
-        let (view, wounds) = (self.view(), self.store.wounds());
-        let bits = view.ring.bits();
-        let vnodes_of = |wound: &Wound| bits.vnode(Token(wound.from)).0..=bits.vnode(Token(wound.to)).0;
-        let is_own = |vnode: &VNode| shard_of(*vnode, self.introduction.shards) == self.index;
-        let mut lost =
-            wounds.iter().filter(|wound| wound.cause.is_loss()).flat_map(vnodes_of).map(VNode).filter(is_own);
-        lost.any(|vnode| {
-            let single = view.keyspaces.iter().filter(|keyspace| view.copies_of(keyspace) == 1);
-            let mut places = single.filter_map(|keyspace| view.place(keyspace.name.as_bytes()));
-            places.any(|(_, copies)| view.is_present(ReplicaGroup { vnode, copies }))
-        })
+    /// Returns this shard's state report, to be passed to [`Shard::on_shard_state`] on the node's first shard.
+    pub fn part(&self, now: Now) -> NodeState {
+        let (stats, Introduction { shards, life, .. }) = (self.core.stats(), &self.introduction);
+        let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+        NodeState {
+            clock_ahead_millis: self.core.clock_ahead_millis(now),
+            requests_per_second: self.rate.per_second(),
+            in_flight: count(stats.in_flight),
+            wounded_vnodes: count(stats.vnodes_wounded),
+            pairs_behind: count(stats.pairs_behind),
+            hint_bytes: stats.hint_bytes,
+            complete: if self.core.incomplete() == 0 { self.core.epoch() } else { 0 },
+            settled: if self.core.is_settled() { self.core.epoch() } else { 0 },
+            // While a change feed exists, report at least one deleted object, so that the cluster keeps running
+            // tombstone sweeps. Sweeps limit how many changes a feed repeats after a bulk import from another replica.
+            dead_objects: self.dead_objects().max(stats.feeds.min(1)),
+            silent: self.peers.links().silent().collect(),
+            details: Some(NodeDetails {
+                admin_addr: self.introduction.admin_addr(),
+                redis_addr: self.introduction.redis_addr.clone(),
+                troubles: self.troubles(now),
+                anonymous_clients: self.control.as_ref().map_or(0, Control::anonymous_clients),
+            }),
+            ..NodeState::new(*life, self.core.epoch(), *shards)
+        }
+    }
+
+    /// Returns the approximate number of deleted objects that await a tombstone sweep.
+    pub fn dead_objects(&self) -> u64 {
+        let horizon = self.view().sweeps.horizon.time.0;
+        self.store.dead_objects(horizon) + self.maintenance_report().sizes.store.dead_objects
+    }
+
+    pub fn disk_report(&self) -> DiskReport {
+        self.disk.report()
+    }
+
+    /// Why checkpoints cannot be written at present, or why the store thread has ended.
+    pub fn store_trouble(&self) -> Option<&str> {
+        self.store_thread.trouble()
+    }
+
+    /// Returns the time at which the last checkpoint finished, or the shard's start time if there has been none.
+    pub fn checkpoint_at(&self) -> Instant {
+        self.checkpoint.finished_at()
+    }
+
+    pub fn maintenance_report(&self) -> MaintenanceReport {
+        self.maintenance.report()
+    }
+
+    /// Returns the key counts of this shard's keyspaces. They are at most a few seconds old, unless checkpoints keep
+    /// the store thread busy.
+    pub fn catalogue_report(&self) -> &Arc<CatalogueReport> {
+        self.catalogue.report()
+    }
+
+    /// The spare rate of the shard's device in bytes a second; `None` while it has no limit.
+    pub fn spare_rate(&self) -> Option<u64> {
+        self.device.spare_rate()
+    }
+
+    /// The keys with most siblings of which this node is a replica.
+    pub fn sibling_keys(&self) -> Vec<SiblingKey> {
+        self.sibling_keys.held(self.view())
+    }
+}
+
+/// The state of the node and the cluster, for clients.
+impl Shard {
+    /// Builds the reply to a client's `HELLO`. `version` is the connection's protocol version.
+    pub fn server_hello(&self, now: Now, version: u8) -> ServerHello {
+        self.status.server_hello(now, version, self.index, &self.introduction, self.view(), self.links())
+    }
+
+    /// Returns the cluster topology in the form that is sent to clients.
+    pub fn topology(&self) -> TopologyReply {
+        self.status.topology(&self.introduction, self.view(), self.links())
+    }
+
+    /// Sets the sync state and health problems, combined over all shards of this node, that are reported to clients.
+    pub fn set_node_state(&mut self, sync: SyncState, troubles: Troubles) {
+        self.status.set_own(sync, troubles);
+    }
+
+    /// Sets the health problems that the other members report. They arrive by gossip, which only the first shard
+    /// receives.
+    pub fn set_troubles_of_others(&mut self, members: &[MemberView]) {
+        self.status.set_troubles_of_others(self.view().me, members);
+    }
+
+    /// Sets the age of the last good backup, which clients can ask for.
+    pub fn set_backup_age(&mut self, age: BackupAge) {
+        self.status.set_backup_age(age);
+    }
+
+    /// Returns the members that have a Redis port, in ring order. Only the first shard of a node has this information.
+    pub fn redis_nodes(&self, now: Now) -> ClusterNodes {
+        redis_nodes(self.members(now), self.view(), self.links())
+    }
+
+    /// True if this node refuses Redis writes, given the combined health problems (`troubles`) of its shards.
+    pub fn refuses_redis_writes(&self, troubles: Troubles) -> bool {
+        refuses_redis_writes(troubles, self.view(), self.links())
+    }
+
+    /// Estimates the cluster-wide key count of a keyspace from this node's count `own`, assuming that keys are spread
+    /// evenly over the ring.
+    pub fn keys_in_cluster(&self, keyspace: &Keyspace, own: u64) -> u64 {
+        keys_in_cluster(self.view(), keyspace, own)
     }
 }

@@ -12,11 +12,12 @@ use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::repair::{RecordCheck, RecordChunk};
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_protocol::ticket::Ticket;
-use rondo_storage::bulk::{BulkChange, ExportedPage, RangeExport};
-use rondo_storage::{Lsn, StoreRequest};
+use rondo_protocol::view::ClusterView;
+use rondo_storage::bulk::{BulkChange, RangeExport};
+use rondo_storage::{Lsn, ShardStore, StoreRequest};
 
+use super::overwrites::Floor;
 use crate::output::{Output, Outputs};
-use crate::shard::Shard;
 
 /// The bulk requests of a shard to its store thread.
 #[derive(Debug, Default)]
@@ -45,6 +46,66 @@ struct AcceptedRecords {
 }
 
 impl BulkRequests {
+    /// Asks the store thread to read a page of the records of these keyspaces.
+    pub(crate) fn export(
+        &mut self,
+        ticket: Ticket,
+        tokens: TokenRange,
+        keyspaces: &[String],
+        bytes_max: usize,
+        store: &ShardStore,
+    ) {
+        let range = bounds(tokens);
+        let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
+        let (prefixes, replaced) = (keyspaces.iter().map(prefix).collect(), store.tokens_in_memory(range));
+        self.push(StoreRequest::Export(RangeExport { tag: ticket.to_u64(), range, bytes_max, prefixes, replaced }));
+    }
+
+    /// Puts objects into the sorted store, bypassing the log. None of them is later than `time_max`.
+    pub(crate) fn ingest(&mut self, objects: &[KeyedObject], time_max: Hlc, store: &mut ShardStore, floor: &mut Floor) {
+        let entries =
+            objects.iter().map(|keyed| (keyed.key.token().0, &keyed.key.routed()[..], keyed.object.bytes().clone()));
+        let table = store.ingest(entries);
+        self.begin_fill(BulkChange::Ingest(table), PendingChange::Ingest, time_max, store, floor);
+    }
+
+    /// Bulk-loads objects that a peer has sent in their on-disk format. They are validated and written directly to the
+    /// sorted store, bypassing the log.
+    pub(crate) fn import(
+        &mut self,
+        now: Now,
+        chunks: Vec<RecordChunk>,
+        time_max: Hlc,
+        view: &Arc<ClusterView>,
+        store: &mut ShardStore,
+        floor: &mut Floor,
+    ) {
+        let check = RecordCheck::new(&chunks, Arc::clone(view), now, time_max);
+        let (ranges, chunks) = chunks.into_iter().map(|chunk| (bounds(chunk.tokens), chunk.records)).unzip();
+        let accepted = Arc::new(AcceptedRecords::default());
+        let counted = Arc::clone(&accepted);
+        let accept = Box::new(move |token, routed: &[u8], object: &bytes::Bytes| {
+            let Some(latest) = check.check(Token(token), routed, object) else { return false };
+            counted.count.fetch_add(1, Ordering::Relaxed);
+            counted.latest.fetch_max(latest.0, Ordering::Relaxed);
+            true
+        });
+        store.begin_import(ranges);
+        self.begin_fill(
+            BulkChange::Import { chunks, accept },
+            PendingChange::Import { accepted },
+            time_max,
+            store,
+            floor,
+        );
+    }
+
+    pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
+        let ranges: Vec<_> = ranges.into_iter().map(bounds).collect();
+        self.push(StoreRequest::Ingest(BulkChange::Drop { ranges: ranges.clone(), upto }));
+        self.pending = Some(PendingChange::Drop { ranges });
+    }
+
     /// Queues a request for the store thread. Also used to requeue a request that did not fit into that thread's queue.
     pub(crate) fn push(&mut self, request: StoreRequest) {
         self.unsent.push(request);
@@ -60,106 +121,36 @@ impl BulkRequests {
             out.extend(self.unsent.drain(..).map(Output::Store));
         }
     }
-}
 
-impl Shard {
-    /// Asks the store thread to read a page of the records of these keyspaces.
-    pub(crate) fn export(&mut self, ticket: Ticket, tokens: TokenRange, keyspaces: &[String], bytes_max: usize) {
-        let range = bounds(tokens);
-        let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
-        let (prefixes, replaced) = (keyspaces.iter().map(prefix).collect(), self.store.tokens_in_memory(range));
-        self.bulk.push(StoreRequest::Export(RangeExport {
-            tag: ticket.to_u64(),
-            range,
-            bytes_max,
-            prefixes,
-            replaced,
-        }));
-    }
-
-    pub(crate) fn take_exported(&mut self, now: Now, page: ExportedPage, out: &mut Outputs) {
-        let ExportedPage { tag, records, next } = page;
-        self.handle(now, Event::Exported { ticket: Ticket::from_u64(tag), records, next: next.map(Token) }, out);
-    }
-
-    /// Puts objects into the sorted store, bypassing the log.
-    pub(crate) fn ingest(&mut self, objects: Vec<KeyedObject>) {
-        if objects.is_empty() {
-            return self.follow_ups.push_back(Event::Ingested { is_whole: true, imported: Default::default() });
-        }
-        if self.may_change_in_bulk() {
-            let entries = objects
-                .iter()
-                .map(|keyed| (keyed.key.token().0, &keyed.key.routed()[..], keyed.object.bytes().clone()));
-            let table = self.store.ingest(entries);
-            self.begin_fill(BulkChange::Ingest(table), PendingChange::Ingest, self.core.latest_time());
-        }
-    }
-
-    /// Bulk-loads objects that a peer has sent in their on-disk format. They are validated and written directly to the
-    /// sorted store, bypassing the log.
-    pub(crate) fn import(&mut self, now: Now, chunks: Vec<RecordChunk>, time_max: Hlc) {
-        if !self.may_change_in_bulk() {
-            return;
-        }
-        let check = RecordCheck::new(&chunks, Arc::clone(self.view()), now, time_max);
-        let (ranges, chunks) = chunks.into_iter().map(|chunk| (bounds(chunk.tokens), chunk.records)).unzip();
-        let accepted = Arc::new(AcceptedRecords::default());
-        let counted = Arc::clone(&accepted);
-        let accept = Box::new(move |token, routed: &[u8], object: &bytes::Bytes| {
-            let Some(latest) = check.check(Token(token), routed, object) else { return false };
-            counted.count.fetch_add(1, Ordering::Relaxed);
-            counted.latest.fetch_max(latest.0, Ordering::Relaxed);
-            true
-        });
-        self.store.begin_import(ranges);
-        self.begin_fill(BulkChange::Import { chunks, accept }, PendingChange::Import { accepted }, time_max);
-    }
-
-    pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
-        if self.may_change_in_bulk() {
-            let ranges: Vec<_> = ranges.into_iter().map(bounds).collect();
-            self.bulk.push(StoreRequest::Ingest(BulkChange::Drop { ranges: ranges.clone(), upto }));
-            self.bulk.pending = Some(PendingChange::Drop { ranges });
-        }
-    }
-
-    /// Handles the store's report that the pending bulk operation (an ingest, import or range drop) has ended.
-    /// `is_whole` is false if the operation was not fully applied.
-    pub(crate) fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
+    /// Ends the pending bulk operation (an ingest, import or range drop), if there is one, and returns the event for the
+    /// protocol core. `is_whole` is false if the operation was not fully applied.
+    pub(crate) fn end_change(&mut self, is_whole: bool, store: &mut ShardStore) -> Option<Event> {
         let mut imported = Default::default();
-        self.bulk.held = None;
-        match self.bulk.pending.take() {
-            None => return,
-            Some(PendingChange::Ingest) => self.store.ingested(),
-            Some(PendingChange::Import { accepted }) => {
-                self.store.imported();
+        self.held = None;
+        match self.pending.take()? {
+            PendingChange::Ingest => store.ingested(),
+            PendingChange::Import { accepted } => {
+                store.imported();
                 imported = (accepted.count.load(Ordering::Relaxed), Hlc(accepted.latest.load(Ordering::Relaxed)));
             }
-            Some(PendingChange::Drop { ranges }) => self.store.dropped(&ranges),
+            PendingChange::Drop { ranges } => store.dropped(&ranges),
         }
-        self.handle(now, Event::Ingested { is_whole, imported }, out);
-    }
-
-    /// Returns true if the store can accept a bulk change. Otherwise reports the change as failed to the protocol state
-    /// machine.
-    ///
-    /// Bulk changes are refused after a data loss, until the loss is recorded on disk. Until then the gap in the store
-    /// is the only evidence of the loss, and a bulk change could overwrite it.
-    fn may_change_in_bulk(&mut self) -> bool {
-        let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
-        if !may_change {
-            self.follow_ups.push_back(Event::Ingested { is_whole: false, imported: Default::default() });
-        }
-        may_change
+        Some(Event::Ingested { is_whole, imported })
     }
 
     /// Starts a change that adds objects, none of them later than `time_max`.
-    fn begin_fill(&mut self, change: BulkChange, pending: PendingChange, time_max: Hlc) {
+    fn begin_fill(
+        &mut self,
+        change: BulkChange,
+        pending: PendingChange,
+        time_max: Hlc,
+        store: &ShardStore,
+        floor: &mut Floor,
+    ) {
         if !is_planted(Planted::FloorForgetsFill) {
-            self.floor.raise(time_max);
+            floor.raise(time_max);
         }
-        (self.bulk.pending, self.bulk.held) = (Some(pending), Some((self.store.last_lsn(), change)));
+        (self.pending, self.held) = (Some(pending), Some((store.last_lsn(), change)));
     }
 }
 

@@ -14,10 +14,11 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::catalogue::{CatalogueReport, RecentKeys};
-use rondo_storage::{Lsn, StoreJob};
+use rondo_storage::{Lsn, ShardStore, StoreJob};
 
+use super::thread::StoreThread;
 use crate::limits::{CATALOGUE_REPORT_INTERVAL, CATALOGUE_STEP_INTERVAL, RECENT_KEY_PAUSE};
-use crate::shard::{Shard, ShardPhase};
+use crate::phase::ShardPhase;
 
 #[derive(Debug, Default)]
 pub(crate) struct CatalogueJobs {
@@ -34,40 +35,36 @@ pub(crate) struct CatalogueJobs {
     next_sample: Instant,
 }
 
-impl Shard {
-    /// Returns the key counts of this shard's keyspaces. They are at most a few seconds old, unless checkpoints keep
-    /// the store thread busy.
-    pub fn catalogue_report(&self) -> &Arc<CatalogueReport> {
-        &self.catalogue.report
+impl CatalogueJobs {
+    pub(crate) fn report(&self) -> &Arc<CatalogueReport> {
+        &self.report
     }
 
-    /// Drives the background work of the catalogue (the index of key names). Collects the last job's report, and sends
-    /// the next job to the store thread if it is due. Called on each tick.
-    pub(crate) fn tick_catalogue(&mut self, now: Now) {
-        let jobs = &mut self.catalogue;
-        match jobs.answer.as_ref().map(Receiver::try_recv) {
+    /// Drives the background work of the catalogue. Collects the last job's report, and sends the next job to the store
+    /// thread if it is due. Called on each tick.
+    pub(crate) fn tick(&mut self, now: Now, phase: ShardPhase, store: &ShardStore, thread: &mut StoreThread) {
+        match self.answer.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
             Some(Ok(report)) => {
-                if report.names != jobs.report.names {
-                    jobs.sampled = None;
+                if report.names != self.report.names {
+                    self.sampled = None;
                 }
-                jobs.report = Arc::new(report);
+                self.report = Arc::new(report);
             }
             Some(Err(TryRecvError::Disconnected)) | None => {}
         }
-        jobs.answer = None;
-        if self.phase != ShardPhase::Serving || self.cold_reads.has_ended {
+        self.answer = None;
+        if phase != ShardPhase::Serving || thread.has_ended() {
             return;
         }
-        let recent = self.sample_memtable(now.instant);
-        let jobs = &mut self.catalogue;
-        let interval = if jobs.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
-        if recent.is_none() && jobs.asked_at.is_some_and(|asked_at| now.instant < asked_at + interval) {
+        let recent = self.sample_memtable(now.instant, store);
+        let interval = if self.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
+        if recent.is_none() && self.asked_at.is_some_and(|asked_at| now.instant < asked_at + interval) {
             return;
         }
         let (sender, answer) = sync_channel(1);
-        (jobs.answer, jobs.asked_at) = (Some(answer), Some(now.instant));
-        self.jobs.take_back(StoreJob::new(move |store| {
+        (self.answer, self.asked_at) = (Some(answer), Some(now.instant));
+        thread.run(StoreJob::new(move |store| {
             if let Some(store) = store.catalogue() {
                 // Ignore a failed send, because the shard may have stopped.
                 let _ = sender.try_send(store.step(now.wall.0, recent));
@@ -77,15 +74,14 @@ impl Shard {
 
     /// Continues sampling the memtable's keys, or starts a new sample if the memtable has changed. Returns the sample
     /// once it is complete.
-    fn sample_memtable(&mut self, now: Instant) -> Option<RecentKeys> {
-        let jobs = &mut self.catalogue;
-        if jobs.recent.is_none() && jobs.next_sample <= now {
-            let state = Some((self.store.last_lsn(), self.store.stats().checkpoints_total));
-            jobs.next_sample = now + CATALOGUE_REPORT_INTERVAL;
-            jobs.recent = (core::mem::replace(&mut jobs.sampled, state) != state).then(RecentKeys::default);
+    fn sample_memtable(&mut self, now: Instant, store: &ShardStore) -> Option<RecentKeys> {
+        if self.recent.is_none() && self.next_sample <= now {
+            let state = Some((store.last_lsn(), store.stats().checkpoints_total));
+            self.next_sample = now + CATALOGUE_REPORT_INTERVAL;
+            self.recent = (core::mem::replace(&mut self.sampled, state) != state).then(RecentKeys::default);
         }
-        let recent = jobs.recent.take_if(|recent| self.store.sample_recent(recent))?;
-        jobs.next_sample = jobs.next_sample.max(now + RECENT_KEY_PAUSE * recent.len() as u32);
+        let recent = self.recent.take_if(|recent| store.sample_recent(recent))?;
+        self.next_sample = self.next_sample.max(now + RECENT_KEY_PAUSE * recent.len() as u32);
         Some(recent)
     }
 }

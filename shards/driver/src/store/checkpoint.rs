@@ -7,7 +7,7 @@
 //! due ──frozen──► wanted ──taken by the store thread──► being written ──applied──► named by the log's manifest ──► finished
 //! ```
 //! On a full disk every delete makes a checkpoint due, because only a checkpoint frees the space of deleted data. If
-//! there is no space for the whole memtable, only the deletes are written ([`Shard::relieve_disk`]).
+//! there is no space for the whole memtable, only the deletes are written ([`Checkpoint::write_deletes`]).
 //!
 //! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that,
 //! [`crate::log::write_throttle`] slows writers down while they outpace the checkpoint.
@@ -15,100 +15,127 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rondo_protocol::now::{Instant, Now};
-use rondo_storage::{DiskCondition, FrozenMemtable, Lsn, StoreJob, StoreRequest};
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::now::Instant;
+use rondo_storage::{FrozenMemtable, Lsn, ShardStore, StoreJob, StoreRequest};
 
+use super::overwrites::Floor;
+use super::thread::StoreThread;
+use crate::disk::DiskMonitor;
 use crate::limits::{FILL_FREE, RELIEF_INTERVAL};
 use crate::output::{Output, Outputs};
-use crate::shard::{Shard, ShardPhase};
 
 /// The state of the current checkpoint, and measurements of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
     /// A frozen memtable that is waiting to be handed to the store thread, which flushes it to disk.
-    pub(crate) wanted: Option<Arc<FrozenMemtable>>,
+    wanted: Option<Arc<FrozenMemtable>>,
     /// A frozen memtable that has been flushed to disk, but whose flush the log's manifest does not record yet.
-    pub(crate) applied: Option<Arc<FrozenMemtable>>,
+    applied: Option<Arc<FrozenMemtable>>,
     /// The time at which the last checkpoint finished, or the shard's start time if there has been none.
-    pub(crate) finished_at: Instant,
+    finished_at: Instant,
     /// The time at which the last checkpoint started.
-    pub(crate) begun_at: Instant,
+    begun_at: Instant,
     /// The speed of the last memtable flush (checkpoint), in seconds per memtable byte.
-    pub(crate) seconds_a_byte: f64,
+    seconds_a_byte: f64,
     /// When space was last freed on a full disk.
-    pub(crate) relieved_at: Instant,
+    relieved_at: Instant,
     /// On a full disk, deletes are flushed to the sorted store ahead of the rest of the memtable, in order to free
     /// space. This is the log sequence number up to which they have been flushed.
-    pub(crate) deletes_written: Arc<AtomicU64>,
+    deletes_written: Arc<AtomicU64>,
 }
 
-/// Returns the fraction of the new memtable that writes may fill, unthrottled, while the old one is being flushed.
-/// `taken` is the flush's elapsed time and `expected` its expected duration, both in seconds.
-///
-/// The fraction starts at `FILL_FREE`, and rises to 0.75 at the expected duration. After that it approaches 1 ever more
-/// slowly.
-fn fill_allowed(taken: f64, expected: f64) -> f64 {
-    let part = taken / expected.max(f64::MIN_POSITIVE);
-    FILL_FREE.max(if part <= 1.0 { 0.75 * part } else { 1.0 - 0.25 / part })
-}
-
-impl Shard {
-    /// True if writes fill the new memtable faster than the checkpoint of the old one progresses.
-    pub(crate) fn outpaces_checkpoint(&self, now: Instant) -> bool {
-        let fill = self.store.fill_beside_checkpoint();
-        if fill <= FILL_FREE {
-            return false;
-        }
-        let expected = self.store.stats().memtable_frozen_bytes as f64 * self.checkpoint.seconds_a_byte;
-        fill_allowed((now - self.checkpoint.begun_at).as_secs_f64(), expected) < fill
+impl Checkpoint {
+    pub(crate) fn new(now: Instant) -> Checkpoint {
+        Checkpoint { finished_at: now, ..Checkpoint::default() }
     }
 
-    /// Freezes the memtable and passes it to the store thread, if a checkpoint is due.
-    pub(crate) fn begin_checkpoint_if_due(&mut self, now: Now, out: &mut Outputs) {
-        let is_due = self.store.checkpoint_due() || self.jobs.want_checkpoint();
-        if self.checkpoint.wanted.is_none() && is_due && self.may_checkpoint() {
-            self.freeze(now);
+    /// Freezes the memtable, unless a frozen one is waiting or the disk has no space for it. `clock` is the latest time
+    /// of the shard's clock.
+    pub(crate) fn begin(
+        &mut self,
+        now: Instant,
+        store: &mut ShardStore,
+        disk: &DiskMonitor,
+        floor: &mut Floor,
+        clock: Hlc,
+    ) {
+        if self.wanted.is_some() || !may_checkpoint(store, disk) {
+            return;
         }
-        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
-        let is_short_of_space = self.store.is_overloaded() || self.disk.condition() == DiskCondition::Full;
-        if is_awaited || is_short_of_space || self.outpaces_checkpoint(now.instant) {
-            self.store.hurry_checkpoint();
+        self.wanted = store.freeze();
+        self.begun_at = now;
+        if self.wanted.is_some() {
+            floor.raise(clock);
         }
-        if let Some(table) = self.checkpoint.wanted.take() {
+    }
+
+    /// Passes the frozen memtable to the store thread, if one is waiting.
+    #[inline]
+    pub(crate) fn flush(&mut self, out: &mut Outputs) {
+        if let Some(table) = self.wanted.take() {
             out.push(Output::Store(StoreRequest::Checkpoint(table)));
         }
     }
 
-    fn freeze(&mut self, now: Now) {
-        self.checkpoint.wanted = self.store.freeze();
-        self.checkpoint.begun_at = now.instant;
-        if self.checkpoint.wanted.is_some() {
-            self.floor.raise(self.core.latest_time());
-        }
+    /// Requeues a memtable that did not fit into the store thread's queue.
+    pub(crate) fn take_back(&mut self, table: Arc<FrozenMemtable>) {
+        self.wanted = Some(table);
     }
 
-    /// While the disk is full, periodically writes deletes to the sorted store, so that the space of the deleted data
-    /// can be freed.
-    pub(crate) fn relieve_disk(&mut self, now: Now) {
-        let is_idle =
-            self.checkpoint.wanted.is_none() && self.checkpoint.applied.is_none() && !self.cold_reads.has_ended;
-        let is_time = RELIEF_INTERVAL <= now.instant - self.checkpoint.relieved_at;
-        if self.disk.condition() != DiskCondition::Full || !is_time || !is_idle || self.phase == ShardPhase::Stopping {
-            return;
+    /// Records that `table` is on the disk, and waits to be recorded in the manifest.
+    pub(crate) fn set_applied(&mut self, table: Arc<FrozenMemtable>) {
+        self.applied = Some(table);
+    }
+
+    #[inline]
+    pub(crate) fn take_applied(&mut self) -> Option<Arc<FrozenMemtable>> {
+        self.applied.take()
+    }
+
+    /// Ends the checkpoint of `table`, which the manifest has recorded.
+    pub(crate) fn finish(&mut self, now: Instant, table: &FrozenMemtable, store: &mut ShardStore) {
+        let bytes = store.stats().memtable_frozen_bytes.max(1) as f64;
+        self.seconds_a_byte = (now - self.begun_at).as_secs_f64() / bytes;
+        store.checkpointed(table.last_lsn());
+        self.finished_at = now;
+    }
+
+    pub(crate) fn finished_at(&self) -> Instant {
+        self.finished_at
+    }
+
+    /// True if writes fill the new memtable faster than the checkpoint of the old one progresses.
+    #[inline]
+    pub(crate) fn is_outpaced(&self, now: Instant, store: &ShardStore) -> bool {
+        let fill = store.fill_beside_checkpoint();
+        if fill <= FILL_FREE {
+            return false;
         }
-        if !self.would_free_room() {
-            return;
+        let expected = store.stats().memtable_frozen_bytes as f64 * self.seconds_a_byte;
+        fill_allowed((now - self.begun_at).as_secs_f64(), expected) < fill
+    }
+}
+
+/// Freeing space on a full disk.
+impl Checkpoint {
+    /// Returns true if an attempt to free space is due and can succeed. The caller must then make that attempt.
+    pub(crate) fn begin_relief(&mut self, now: Instant, store: &ShardStore) -> bool {
+        let is_idle = self.wanted.is_none() && self.applied.is_none();
+        let is_due = is_idle && RELIEF_INTERVAL <= now - self.relieved_at && self.would_free_room(store);
+        if is_due {
+            self.relieved_at = now;
         }
-        self.checkpoint.relieved_at = now.instant;
-        self.log.gives_room = true;
-        if self.may_checkpoint() {
-            self.freeze(now);
-        }
-        if self.checkpoint.wanted.is_none()
-            && let Some((deletes, upto)) = self.store.deletes_since(self.deletes_written())
+        is_due
+    }
+
+    /// Makes the store thread write only the deletes of the memtable, unless the whole memtable is about to be written.
+    pub(crate) fn write_deletes(&self, store: &ShardStore, thread: &mut StoreThread) {
+        if self.wanted.is_none()
+            && let Some((deletes, upto)) = store.deletes_since(self.deletes_written())
         {
-            let deletes_written = Arc::clone(&self.checkpoint.deletes_written);
-            self.jobs.take_back(StoreJob::new(move |store| match store.write_deletes(&deletes) {
+            let deletes_written = Arc::clone(&self.deletes_written);
+            thread.run(StoreJob::new(move |store| match store.write_deletes(&deletes) {
                 Ok(()) => drop(deletes_written.fetch_max(upto.0, Ordering::Release)),
                 Err(error) => tracing::warn!(
                     %error,
@@ -119,31 +146,28 @@ impl Shard {
     }
 
     /// True if flushing the in-memory records to the sorted store would free disk space.
-    pub(crate) fn would_free_room(&self) -> bool {
-        self.store.would_free_room(self.deletes_written())
+    pub(crate) fn would_free_room(&self, store: &ShardStore) -> bool {
+        store.would_free_room(self.deletes_written())
     }
 
     fn deletes_written(&self) -> Lsn {
-        Lsn(self.checkpoint.deletes_written.load(Ordering::Acquire))
+        Lsn(self.deletes_written.load(Ordering::Acquire))
     }
+}
 
-    fn may_checkpoint(&self) -> bool {
-        let stats = self.store.stats();
-        self.disk.may_checkpoint(stats.memtable_active_bytes + stats.memtable_frozen_bytes)
-    }
+fn may_checkpoint(store: &ShardStore, disk: &DiskMonitor) -> bool {
+    let stats = store.stats();
+    disk.may_checkpoint(stats.memtable_active_bytes + stats.memtable_frozen_bytes)
+}
 
-    pub(crate) fn take_checkpointed(&mut self, now: Now, table: &FrozenMemtable) {
-        let bytes = self.store.stats().memtable_frozen_bytes.max(1) as f64;
-        self.checkpoint.seconds_a_byte = (now.instant - self.checkpoint.begun_at).as_secs_f64() / bytes;
-        self.store.checkpointed(table.last_lsn());
-        self.checkpoint.finished_at = now.instant;
-        self.jobs.checkpointed(table);
-    }
-
-    /// Returns the time at which the last checkpoint finished, or the shard's start time if there has been none.
-    pub fn checkpoint_at(&self) -> Instant {
-        self.checkpoint.finished_at
-    }
+/// Returns the fraction of the new memtable that writes may fill, unthrottled, while the old one is being flushed.
+/// `taken` is the flush's elapsed time and `expected` its expected duration, both in seconds.
+///
+/// The fraction starts at `FILL_FREE`, and rises to 0.75 at the expected duration. After that it approaches 1 ever more
+/// slowly.
+fn fill_allowed(taken: f64, expected: f64) -> f64 {
+    let part = taken / expected.max(f64::MIN_POSITIVE);
+    FILL_FREE.max(if part <= 1.0 { 0.75 * part } else { 1.0 - 0.25 / part })
 }
 
 #[cfg(test)]

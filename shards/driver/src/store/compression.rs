@@ -1,29 +1,31 @@
 //! Passes the compression settings of the cluster to the sorted store.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rondo_protocol::topology::CompressedKeyspace;
+use rondo_protocol::view::ClusterView;
 use rondo_storage::StoreJob;
 
-use crate::shard::Shard;
+use super::thread::StoreThread;
 
-impl Shard {
+#[derive(Debug, Default)]
+pub(crate) struct CompressionSender {
+    /// The epoch of the compression settings that the store has.
+    epoch: Arc<AtomicU64>,
+}
+
+impl CompressionSender {
     /// Sends the settings of the current view to the store. Called at the start, and when they change.
-    pub(crate) fn notify_compression(&mut self) {
+    pub(crate) fn send(&self, view: &ClusterView, thread: &mut StoreThread) {
         let setting = |CompressedKeyspace { name, since }: &CompressedKeyspace| (name.as_bytes().to_vec(), *since);
-        let (epoch, settings) = (self.view().epoch, self.view().compressed.iter().map(setting).collect());
-        let latest = Arc::clone(&self.compression_epoch);
+        let (epoch, settings) = (view.epoch, view.compressed.iter().map(setting).collect());
+        let latest = Arc::clone(&self.epoch);
         // A job that finds the store's queue full is sent again after later ones.
-        self.jobs.take_back(StoreJob::new(move |store| {
+        thread.run(StoreJob::new(move |store| {
             if latest.fetch_max(epoch, Ordering::Relaxed) <= epoch {
                 store.set_compression(settings);
             }
         }));
-    }
-
-    /// Makes the store verify the dictionaries in its files, and rewrite the files with damaged ones.
-    pub fn check_dictionaries(&mut self) {
-        self.jobs.take_back(StoreJob::new(|store| store.check_dictionaries()));
     }
 }

@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use rondo_protocol::ShardCore;
 use rondo_protocol::now::Instant;
 use rondo_storage::{Manifest, StoreJob};
 
+use super::thread::StoreThread;
 use crate::limits::{CURSORS_LOOK_INTERVAL, CURSORS_SAVE_INTERVAL};
-use crate::shard::Shard;
 
 /// The key under which the repair cursors (positions in other replicas' logs) are stored in the shard's metadata store.
 const NAME: &str = "cursors";
@@ -22,7 +23,7 @@ const NAME: &str = "cursors";
 pub(crate) struct CursorSaver {
     lineage: u64,
     /// The number of data losses that the shard has durably recorded in its manifest.
-    pub(crate) wounds_noted: u64,
+    wounds_noted: u64,
     looked_at: Instant,
     saved_at: Instant,
     /// The shard's state when its repair positions (cursors) were last saved: topology version, count of data losses,
@@ -47,34 +48,35 @@ impl CursorSaver {
         value.map(|value| value.slice(header.len()..)).unwrap_or_default()
     }
 
-    fn header(&self) -> Vec<u8> {
-        [self.lineage, self.wounds_noted].map(u64::to_le_bytes).concat()
+    pub(crate) fn set_wounds_noted(&mut self, count: u64) {
+        self.wounds_noted = count;
     }
-}
 
-impl Shard {
     /// Saves the repair cursors if a save is due. Called on every tick.
-    pub(crate) fn save_cursors_if_due(&mut self, now: Instant) {
-        let saver = &mut self.cursor_saver;
-        if now - saver.looked_at < CURSORS_LOOK_INTERVAL {
+    pub(crate) fn save_if_due(&mut self, now: Instant, core: &ShardCore, thread: &mut StoreThread) {
+        if now - self.looked_at < CURSORS_LOOK_INTERVAL {
             return;
         }
-        saver.looked_at = now;
-        let stats = self.core.stats();
-        let state = Some((self.core.epoch(), saver.wounds_noted, stats.pairs_behind == stats.pairs_put_off));
-        if state != saver.saved_in || CURSORS_SAVE_INTERVAL <= now - saver.saved_at {
-            (saver.saved_in, saver.saved_at) = (state, now);
-            self.save_cursors();
+        self.looked_at = now;
+        let stats = core.stats();
+        let state = Some((core.epoch(), self.wounds_noted, stats.pairs_behind == stats.pairs_put_off));
+        if state != self.saved_in || CURSORS_SAVE_INTERVAL <= now - self.saved_at {
+            (self.saved_in, self.saved_at) = (state, now);
+            self.save(core, thread);
         }
     }
 
     /// Asks the store thread to save the repair cursors (positions in other replicas' logs), if they have changed.
-    pub(crate) fn save_cursors(&mut self) {
-        let value = Bytes::from([self.cursor_saver.header(), self.core.saved_cursors()].concat());
-        if value != self.cursor_saver.saved {
-            self.cursor_saver.saved = value.clone();
-            self.jobs.take_back(StoreJob::keep_value(NAME, value));
+    pub(crate) fn save(&mut self, core: &ShardCore, thread: &mut StoreThread) {
+        let value = Bytes::from([self.header(), core.saved_cursors()].concat());
+        if value != self.saved {
+            self.saved = value.clone();
+            thread.run(StoreJob::keep_value(NAME, value));
         }
+    }
+
+    fn header(&self) -> Vec<u8> {
+        [self.lineage, self.wounds_noted].map(u64::to_le_bytes).concat()
     }
 }
 

@@ -3,9 +3,9 @@
 //! Compaction frees the space of a deleted value only after the delete has reached the sorted store.
 
 use rondo_protocol::now::Instant;
+use rondo_storage::ShardStore;
 
 use crate::limits::DELETES_FLUSHED_AFTER;
-use crate::shard::Shard;
 
 #[derive(Debug, Default)]
 pub(crate) struct DeleteFlush {
@@ -13,14 +13,13 @@ pub(crate) struct DeleteFlush {
     keyspaces_removed: u64,
 }
 
-impl Shard {
+impl DeleteFlush {
     /// Flushes the deletes when the keys of a dropped keyspace are removed, and after a long time without a checkpoint.
-    pub(crate) fn flush_deletes_if_due(&mut self, now: Instant) {
-        let removed = self.core.keyspaces_removed();
-        let is_due =
-            removed != self.delete_flush.keyspaces_removed || DELETES_FLUSHED_AFTER <= now - self.checkpoint_at();
-        if is_due && self.store.flush_deletes() {
-            self.delete_flush.keyspaces_removed = removed;
+    /// `removed` is the number of dropped keyspaces whose keys are removed.
+    pub(crate) fn flush_if_due(&mut self, now: Instant, removed: u64, checkpoint_at: Instant, store: &mut ShardStore) {
+        let is_due = removed != self.keyspaces_removed || DELETES_FLUSHED_AFTER <= now - checkpoint_at;
+        if is_due && store.flush_deletes() {
+            self.keyspaces_removed = removed;
         }
     }
 }

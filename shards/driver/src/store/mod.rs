@@ -12,3 +12,5 @@ pub(crate) mod overwrites;
 pub(crate) mod scans;
 pub(crate) mod shortcuts;
 pub(crate) mod sibling_keys;
+pub(crate) mod thread;
+pub(crate) mod wounds;

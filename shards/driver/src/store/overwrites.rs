@@ -9,6 +9,7 @@
 //! | a fill | the latest time that the fill accepts, before it begins |
 //! | an earlier run of the process | the clock bound in the log, which is above both; also to the latest time that a replica accepts at the start, because a loss may have taken that bound |
 
+use rondo_protocol::ShardCore;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::now::Now;
@@ -16,8 +17,7 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::ObjectKey;
 
-use crate::shard::Shard;
-use crate::store::shortcuts::Shortcut;
+use super::shortcuts::{Shortcut, ShortcutRecorder};
 
 #[derive(Debug, Default)]
 pub(crate) struct Floor {
@@ -37,17 +37,20 @@ impl Floor {
             self.raise(latest.max(now.wall.plus(CLOCK_SKEW_MAX)));
         }
     }
-}
 
-impl Shard {
     /// True if `object` wins against any stored object of `key`, which must not be in memory.
-    pub(crate) fn overwrites(&mut self, key: &ObjectKey, object: &EncodedObject) -> bool {
-        let is_later = self.floor.is_known && self.floor.time < object.newest().hlc;
-        let wins = (is_later || is_planted(Planted::FloorIgnored)) && self.core.is_lww_replica(key.borrowed());
+    #[inline]
+    pub(crate) fn overwrites(
+        &self,
+        key: &ObjectKey,
+        object: &EncodedObject,
+        core: &ShardCore,
+        shortcuts: &mut ShortcutRecorder,
+    ) -> bool {
+        let is_later = self.is_known && self.time < object.newest().hlc;
+        let wins = (is_later || is_planted(Planted::FloorIgnored)) && core.is_lww_replica(key.borrowed());
         if wins {
-            self.counters.blind_overwrites += 1;
-            let floor = self.floor.time;
-            self.note_shortcut(|| Shortcut::Overwritten { key: key.clone(), object: object.clone(), floor });
+            shortcuts.note(|| Shortcut::Overwritten { key: key.clone(), object: object.clone(), floor: self.time });
         }
         wins
     }

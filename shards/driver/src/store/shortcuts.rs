@@ -3,13 +3,10 @@
 
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::PeerShard;
-use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::shard_core::CountedCover;
 use rondo_protocol::ticket::Ticket;
-
-use crate::shard::Shard;
 
 #[derive(Clone, Debug)]
 pub enum Shortcut {
@@ -21,22 +18,19 @@ pub enum Shortcut {
     Overwritten { key: ObjectKey, object: EncodedObject, floor: Hlc },
 }
 
-impl Shard {
-    /// Returns the shortcuts since the last call. The first call starts the recording.
-    pub fn take_shortcuts(&mut self) -> Vec<Shortcut> {
-        let mut shortcuts = self.shortcuts.replace(Vec::new()).unwrap_or_default();
-        shortcuts.extend(self.core.take_counted_covers().into_iter().map(Shortcut::Counted));
-        shortcuts
-    }
+/// Holds `None` until [`ShortcutRecorder::take`] starts the recording.
+#[derive(Debug, Default)]
+pub(crate) struct ShortcutRecorder(Option<Vec<Shortcut>>);
 
-    /// See [`rondo_protocol::ShardCore::pull_early`].
-    pub fn pull_early(&mut self, now: Now, key: &ObjectKey) {
-        self.core.pull_early(key, now.instant);
-    }
-
-    pub(crate) fn note_shortcut(&mut self, shortcut: impl FnOnce() -> Shortcut) {
-        if let Some(shortcuts) = &mut self.shortcuts {
+impl ShortcutRecorder {
+    #[inline]
+    pub(crate) fn note(&mut self, shortcut: impl FnOnce() -> Shortcut) {
+        if let Some(shortcuts) = &mut self.0 {
             shortcuts.push(shortcut());
         }
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Shortcut> {
+        self.0.replace(Vec::new()).unwrap_or_default()
     }
 }

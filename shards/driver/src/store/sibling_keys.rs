@@ -7,13 +7,13 @@
 use bytes::Bytes;
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, ReplicaGroup};
 use rondo_protocol::view::{ClusterView, ConflictPolicy};
 use rondo_storage::StoreJob;
 use rondo_storage::catalogue::NamedValues;
 
+use super::thread::StoreThread;
 use crate::limits::{SIBLING_KEYS_MAX, SIBLING_KEYS_SAVE_INTERVAL};
-use crate::shard::Shard;
 
 /// The name of the list in the catalogue. Each entry is `u16 siblings | u32 bytes | u16 length | routed key`.
 const NAME: &str = "sibling-keys";
@@ -82,6 +82,31 @@ impl SiblingKeys {
         self.is_saved = false;
     }
 
+    /// The keys with most siblings of which this node is a replica.
+    pub(crate) fn held(&self, view: &ClusterView) -> Vec<SiblingKey> {
+        let is_held = |known: &&SiblingKey| {
+            let (vnode, place) = (view.ring.vnode(known.key.token()), view.place(known.key.keyspace()));
+            place.is_some_and(|(_, copies)| view.is_replica(ReplicaGroup { vnode, copies }))
+        };
+        self.keys.iter().filter(is_held).cloned().collect()
+    }
+
+    /// Saves the list if it has changed, at most once in [`SIBLING_KEYS_SAVE_INTERVAL`] unless `is_last`.
+    pub(crate) fn save(&mut self, now: Instant, is_last: bool, view: &ClusterView, thread: &mut StoreThread) {
+        if self.is_saved || !is_last && now - self.saved_at < SIBLING_KEYS_SAVE_INTERVAL {
+            return;
+        }
+        *self = SiblingKeys { keys: self.held(view), is_saved: true, saved_at: now };
+        thread.run(StoreJob::keep_value(NAME, self.encode()));
+    }
+
+    /// Forgets the keys of keyspaces that the current view does not have.
+    pub(crate) fn forget_dropped(&mut self, view: &ClusterView) {
+        let before = self.keys.len();
+        self.keys.retain(|known| view.keyspace(known.key.keyspace()).is_some());
+        self.is_saved &= before == self.keys.len();
+    }
+
     fn encode(&self) -> Bytes {
         let mut out = Vec::new();
         for SiblingKey { key, siblings, bytes } in &self.keys {
@@ -94,34 +119,4 @@ impl SiblingKeys {
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     rest.split_off(..N)?.try_into().ok()
-}
-
-impl Shard {
-    /// The keys with most siblings of which this node is a replica.
-    pub fn sibling_keys(&self) -> Vec<SiblingKey> {
-        let is_held = |known: &&SiblingKey| {
-            let view = self.view();
-            let (vnode, place) = (view.ring.vnode(known.key.token()), view.place(known.key.keyspace()));
-            place.is_some_and(|(_, copies)| view.is_replica(rondo_protocol::ring::ReplicaGroup { vnode, copies }))
-        };
-        self.sibling_keys.keys.iter().filter(is_held).cloned().collect()
-    }
-
-    /// Saves the list if it has changed, at most once in [`SIBLING_KEYS_SAVE_INTERVAL`] unless `is_last`.
-    pub(crate) fn save_sibling_keys(&mut self, now: Instant, is_last: bool) {
-        let keys = &self.sibling_keys;
-        if keys.is_saved || !is_last && now - keys.saved_at < SIBLING_KEYS_SAVE_INTERVAL {
-            return;
-        }
-        self.sibling_keys = SiblingKeys { keys: self.sibling_keys(), is_saved: true, saved_at: now };
-        self.jobs.take_back(StoreJob::keep_value(NAME, self.sibling_keys.encode()));
-    }
-
-    /// Forgets the keys of keyspaces that the current view does not have.
-    pub(crate) fn forget_sibling_keys_of_dropped(&mut self) {
-        let (view, keys) = (self.core.view(), &mut self.sibling_keys);
-        let before = keys.keys.len();
-        keys.keys.retain(|known| view.keyspace(known.key.keyspace()).is_some());
-        keys.is_saved &= before == keys.keys.len();
-    }
 }

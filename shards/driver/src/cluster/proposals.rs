@@ -1,0 +1,140 @@
+//! Finds the topology changes that a node proposes without a command, such as the end of a ring change or a tombstone
+//! sweep; see [`rondo_protocol::topology::sweeps`].
+
+use core::time::Duration;
+
+use rondo_protocol::ShardCore;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::cluster::Gossip;
+use rondo_protocol::cluster::gossip::{MemberView, Standing};
+use rondo_protocol::limits::CLOCK_SKEW_MAX;
+use rondo_protocol::node::NodeId;
+use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::topology::{Agreement, Member, Topology, TopologyChange};
+use rondo_protocol::view::ClusterView;
+
+use super::introduction::Introduction;
+use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, SWEEP_INTERVAL_FULL};
+
+/// Tracks which topology change is due, and since when.
+#[derive(Debug)]
+pub(crate) struct Proposals {
+    /// When the pending ring change was last checked for completion.
+    looked: Instant,
+    ready_since: Option<Instant>,
+    sweep_interval: Duration,
+    /// The time since which a tombstone sweep (a cluster-wide purge of deleted objects) has been due. The sweep starts
+    /// once all members report that they are ready for it.
+    sweep_due_since: Option<Instant>,
+}
+
+impl Proposals {
+    pub(crate) fn new(sweep_interval: Duration, now: Instant) -> Proposals {
+        Proposals { looked: now, ready_since: None, sweep_interval, sweep_due_since: None }
+    }
+
+    /// Returns the next topology change that is due, which is one of these:
+    /// - announce this node's new data directory, TLS key or address;
+    /// - switch to the new ring once all data has moved to it;
+    /// - free the names of dropped keyspaces;
+    /// - remove a member that has left the ring and handed over its data;
+    /// - purge tombstones.
+    ///
+    /// Any member may propose the first kind; only voting members propose the others. To avoid collisions, each voter
+    /// waits [`CONCLUDE_AFTER`] longer than the one ranked before it.
+    pub(crate) fn next_change(
+        &mut self,
+        now: Now,
+        core: &ShardCore,
+        introduction: &Introduction,
+        is_disk_full: bool,
+        agreement: &Agreement,
+        gossip: &Gossip,
+    ) -> Option<TopologyChange> {
+        if now.instant - self.looked < CONCLUDE_LOOK_INTERVAL || agreement.is_busy() {
+            return None;
+        }
+        self.looked = now.instant;
+        let (topology, view) = (agreement.topology(), core.view());
+        let (own, disk) = (topology.member(view.me), agreement.disk());
+        let peer_addr = introduction.addresses.own.as_deref();
+        let key = introduction.key.filter(|_| topology.has_keys());
+        let is_news = |own: &&Member| {
+            own.disk != disk || own.key != key || peer_addr.is_some_and(|address| own.peer_addr != address)
+        };
+        if let Some(own) = own.filter(is_news).filter(|_| topology.epoch == view.epoch) {
+            let peer_addr = peer_addr.unwrap_or(&own.peer_addr).to_owned();
+            return Some(TopologyChange::Join(Member { disk, peer_addr, key, ..own.clone() }));
+        }
+        let said = |node| gossip.said_by(node);
+        let is_settled = |member: &Member| said(member.id()).is_some_and(|said| said.settled == view.epoch);
+        let has_dead =
+            topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
+        let interval = self.sweep_interval.min(if is_disk_full { SWEEP_INTERVAL_FULL } else { Duration::MAX });
+        let is_time = match view.sweeps.latest.time {
+            // No tombstone sweep has run yet: the first is due one interval after this node's start.
+            Hlc(0) => Instant(0) + interval <= now.instant,
+            latest => latest <= now.wall.minus(interval),
+        };
+        let is_sweep_due = has_dead && is_time && topology.next.is_none();
+        self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
+        let rank = topology.keepers().iter().position(|keeper| *keeper == view.me)?;
+        let has_left = |place: usize| {
+            let member = &topology.members[place];
+            member.weight == 0
+                && topology.next.is_none()
+                && is_settled(member)
+                && !topology.owners.iter().any(|owner| usize::from(*owner) == place)
+        };
+        let change = if topology.epoch != view.epoch {
+            None
+        } else if view.may_replace_ring(|node| said(node).is_some_and(|said| said.complete == view.epoch)) {
+            Some(TopologyChange::Finish { epoch: view.epoch })
+        } else if !topology.dropped.is_empty() && topology.members.iter().all(is_settled) {
+            Some(TopologyChange::FreeNames { epoch: view.epoch })
+        } else {
+            let left = (0..topology.members.len()).find(|place| has_left(*place));
+            let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
+            // A node with a skewed clock must not propose a tombstone sweep, because the sweep's timestamp could lie in
+            // another member's future.
+            let is_clock_right =
+                Duration::from_millis(core.clock_ahead_millis(now).unsigned_abs().into()) < CLOCK_SKEW_MAX;
+            let may_sweep = is_sweep_due && is_clock_right && topology.members.iter().all(is_settled);
+            let time = now.wall.minus(CLOCK_SKEW_MAX);
+            remove.or_else(|| may_sweep.then_some(TopologyChange::Sweep { epoch: view.epoch, time }))
+        };
+        let Some(change) = change else {
+            self.ready_since = None;
+            return None;
+        };
+        let since = *self.ready_since.get_or_insert(now.instant);
+        if since + CONCLUDE_AFTER * rank as u32 <= now.instant {
+            self.ready_since = None;
+            return Some(change);
+        }
+        None
+    }
+
+    /// See [`Shard::sweep_blockers`](crate::Shard::sweep_blockers).
+    pub(crate) fn sweep_blockers<'a>(
+        &self,
+        now: Instant,
+        view: &ClusterView,
+        topology: &'a Topology,
+        gossip: &Gossip,
+    ) -> Vec<(&'a str, Duration)> {
+        let Some(since) = self.sweep_due_since else { return Vec::new() };
+        let is_away = |member: &MemberView| {
+            matches!(member.standing, Standing::Unheard | Standing::Suspected) && member.node != view.me
+        };
+        let away: Vec<NodeId> = gossip.members(now).filter(is_away).map(|member| member.node).collect();
+        let is_unsettled = |node| gossip.said_by(node).is_none_or(|said| said.settled != view.epoch);
+        // If some members are unreachable, report only those. The reachable members are not at fault: they cannot
+        // finish comparing their data until the others return.
+        let blocks = |member: &&Member| match away.is_empty() {
+            true => is_unsettled(member.id()),
+            false => away.contains(&member.id()),
+        };
+        topology.members.iter().filter(blocks).map(|member| (&*member.name, now - since)).collect()
+    }
+}

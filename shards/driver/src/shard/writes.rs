@@ -1,0 +1,200 @@
+//! Routes between the parts that make writes durable: the log, checkpoints, and the disk that they share.
+
+use core::time::Duration;
+
+use rondo_protocol::Event;
+use rondo_protocol::now::Now;
+use rondo_storage::{Attempt, DeviceLimiter, DeviceOperation, ShardSizes, StoreJob, StoreRequest, WriteFailure};
+
+use super::Shard;
+use crate::disk::DiskAssessment;
+use crate::log::tasks::{HousekeeperInputs, WriterInputs};
+use crate::log::{LogDone, LogTask};
+use crate::output::{Output, Outputs};
+use crate::phase::ShardPhase;
+
+/// The log.
+impl Shard {
+    /// Starts the next task of the writer and of the housekeeper, if they are idle.
+    pub(super) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
+        let Shard { log, store, checkpoint, throttle, disk, device, wounds, .. } = self;
+        let phase = self.phase;
+        if log.is_sealing() || log.give_up(now.instant, phase) {
+            return;
+        }
+        if let Some(task) =
+            log.begin_writer_task(now, &mut WriterInputs { phase, store, checkpoint, throttle, disk, device })
+        {
+            out.push(Output::Log(LogTask::Writer(task)));
+        }
+        self.counters.writes_delayed_micros = throttle.delayed_micros();
+        if let Some(task) =
+            log.begin_housekeeping_task(now, HousekeeperInputs { phase, store, disk, checkpoint, wounds })
+        {
+            out.push(Output::Log(LogTask::Housekeeping(task)));
+        }
+    }
+
+    /// Handles the result of an operation of the log writer. Call [`Shard::end_turn`] afterwards.
+    pub fn log_done(&mut self, now: Now, done: LogDone, out: &mut Outputs) {
+        self.log.end_task(&done);
+        match done {
+            LogDone::Written { upto, bytes, attempt, ending } => {
+                let took = self.log.written(now.instant, ending);
+                self.disk.written(attempt);
+                self.look_at_disk(now, out);
+                self.throttle.written(now.instant);
+                self.device.note_operation(DeviceOperation::LogSync, took);
+                self.counters.wal_syncs += 1;
+                self.counters.wal_bytes += bytes as u64;
+                self.store.committed(upto);
+                self.handle(now, Event::Durable { upto }, out);
+            }
+            LogDone::Refused(WriteFailure { batch, error }, attempt) => {
+                self.log.refused(batch);
+                self.counters.wal_refusals += 1;
+                self.disk.refused(now, attempt, &error);
+                self.look_at_disk(now, out);
+            }
+            LogDone::CheckpointFinished(table) => {
+                self.disk.written(Attempt::Checkpoint);
+                self.look_at_disk(now, out);
+                self.checkpoint.finish(now.instant, &table, &mut self.store);
+                self.jobs.checkpointed(&table);
+                self.maintenance.mark_stale();
+            }
+            LogDone::CheckpointRefused { table, error } => {
+                tracing::warn!(shard = self.index.0, %error, "cannot finish flushing recent writes to the data files; \
+                    retrying");
+                self.store.checkpoint_failed();
+                self.checkpoint.set_applied(table);
+                self.disk.refused(now, Attempt::Checkpoint, &error);
+                self.look_at_disk(now, out);
+            }
+            LogDone::WoundsNoted(Ok((wounds, count))) => {
+                self.cursor_saver.set_wounds_noted(count);
+                self.wounds.noted();
+                out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
+            }
+            LogDone::WoundsNoted(Err(error)) => {
+                tracing::warn!(
+                    shard = self.index.0,
+                    %error,
+                    "cannot record on disk which key ranges this replica has lost; retrying"
+                );
+                self.wounds.retry_later(now.instant);
+            }
+            LogDone::RoomGiven(given) => {
+                if let Err(error) = &given {
+                    tracing::warn!(
+                        shard = self.index.0,
+                        %error,
+                        "cannot release the disk space reserved for the write-ahead log"
+                    );
+                }
+                self.disk.gave_room(!matches!(given, Ok(false)));
+                self.look_at_disk(now, out);
+            }
+            LogDone::Refilled(refilled) => {
+                if let Err(error) = &refilled {
+                    tracing::warn!(shard = self.index.0, %error, "cannot reserve disk space for the write-ahead log");
+                }
+                self.disk.refilled(now, matches!(refilled, Ok(true)));
+                self.look_at_disk(now, out);
+            }
+            LogDone::SparePrepared(Ok(())) => {}
+            LogDone::SparePrepared(Err(error)) => {
+                tracing::debug!(shard = self.index.0, %error, "cannot prepare the next log segment in advance");
+            }
+            LogDone::Sealed(sealed) => {
+                if let Err(error) = sealed {
+                    tracing::warn!(
+                        shard = self.index.0,
+                        %error,
+                        "cannot record the end position of the write-ahead log at shutdown; shutting down anyway"
+                    );
+                }
+                self.log.sealed();
+            }
+        }
+    }
+
+    /// True if everything appended is durable and no task of the log is in progress.
+    pub fn is_log_idle(&self) -> bool {
+        self.log.is_idle(&self.store)
+    }
+}
+
+/// Checkpoints.
+impl Shard {
+    /// Freezes the memtable and passes it to the store thread, if a checkpoint is due.
+    pub(super) fn begin_checkpoint_if_due(&mut self, now: Now, out: &mut Outputs) {
+        if self.store.checkpoint_due() || self.jobs.want_checkpoint() {
+            self.checkpoint.begin(now.instant, &mut self.store, &self.disk, &mut self.floor, self.core.latest_time());
+        }
+        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
+        let is_short_of_space = self.store.is_overloaded() || self.disk.is_full();
+        if is_awaited || is_short_of_space || self.checkpoint.is_outpaced(now.instant, &self.store) {
+            self.store.hurry_checkpoint();
+        }
+        self.checkpoint.flush(out);
+    }
+
+    /// While the disk is full, periodically writes deletes to the sorted store, so that the space of the deleted data
+    /// can be freed.
+    pub(super) fn relieve_disk(&mut self, now: Now) {
+        let is_wanted = self.disk.is_full() && !self.store_thread.has_ended() && self.phase != ShardPhase::Stopping;
+        if is_wanted && self.checkpoint.begin_relief(now.instant, &self.store) {
+            self.log.give_room();
+            self.checkpoint.begin(now.instant, &mut self.store, &self.disk, &mut self.floor, self.core.latest_time());
+            self.checkpoint.write_deletes(&self.store, &mut self.store_thread);
+        }
+    }
+
+    /// Handles the result of measuring the shard's file sizes. `None` means that the measurement failed.
+    pub fn measured(&mut self, sizes: Option<ShardSizes>) {
+        if let Some(sizes) = &sizes {
+            self.throttle.set_delay(sizes.store.write_delay_per_mib);
+        }
+        self.maintenance.measured(sizes);
+    }
+}
+
+/// The disk.
+impl Shard {
+    /// Reassesses the disk's condition. Notifies the protocol core if this changes which kinds of writes are accepted.
+    pub(super) fn look_at_disk(&mut self, now: Now, out: &mut Outputs) {
+        let DiskAssessment { has_new_condition, new_state } =
+            self.disk.assess(now, self.device_reads.unanswered_since());
+        if has_new_condition {
+            self.counters.disk_changes += 1;
+            self.disk.log_condition(self.index);
+            let is_full = self.disk.is_full();
+            if is_full {
+                self.log.give_room();
+            }
+            self.store_thread.run(StoreJob::new(move |store| store.set_full(is_full)));
+        }
+        if let Some(state) = new_state {
+            self.handle(now, Event::DiskChanged { state }, out);
+        }
+    }
+
+    /// True if the caller should call [`Shard::share_device`]. Ask after each turn. The call may be left to a later turn.
+    pub fn wants_device(&mut self, now: Now) -> bool {
+        self.device.note_repair(self.core.take_repair_bytes());
+        self.device.is_due(now.instant)
+    }
+
+    /// Charges the recent work of repair to the limiter of the shard's device, and reports the load if that is due.
+    /// `device_now` is the time on the clock that all users of the limiter share.
+    pub fn share_device(&mut self, now: Now, limiter: &mut DeviceLimiter, device_now: Duration) {
+        self.device.share(now.instant, &mut self.core, limiter, device_now);
+    }
+
+    /// Reports the percentage of time that this shard was busy since the last call. Repair yields a busy core only to
+    /// requests.
+    pub fn set_load(&mut self, busy_percent: u8) {
+        self.core.set_load(if self.device.had_requests() { busy_percent } else { 0 });
+    }
+}
