@@ -36,38 +36,31 @@ pub mod limits;
 mod lone_gets;
 mod lookahead;
 mod redis;
+mod reports;
 mod requests;
 mod retry;
+mod settings;
 mod stats;
 #[cfg(test)]
 mod tests;
 mod watch;
-
-use core::num::NonZeroU16;
-use core::time::Duration;
-use std::collections::BTreeMap;
+mod work;
 
 use bytes::BytesMut;
 use rondo_protocol::ClientRequest;
-use rondo_protocol::access::{Access, LoginError, Principal};
+use rondo_protocol::access::{Access, Principal};
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::{Origin, Ticket};
-use rondo_protocol::view::{ClusterView, Keyspace};
-use rondo_protocol::watch::{ChangesOutcome, ChangesRequest};
-use rondo_protocol::wire::quota::QuotaDemand;
+use rondo_protocol::watch::ChangesOutcome;
 use rondo_protocol::wire::reply::DataReply;
-use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
-use rondo_redis::{Hello, RedisCredentials};
+use rondo_protocol::wire::{ServerHello, TopologyReply};
 
-use crate::cluster::quotas::QuotaShares;
-use crate::limits::QUOTA_INTERVAL;
 use binary::Reply;
 pub use calls::{Destination, RequestKind};
+use connection::ConnectionStage;
 pub use connection::Next;
-use connection::{Connection, ConnectionStage};
 use connections::{Answered, Connections};
 pub use gets::{LocalReads, OwnAnswer};
 pub use greeting::{ClientGreeting, greet};
@@ -79,8 +72,10 @@ pub use requests::busy;
 pub use rondo_redis::{ClusterNodes, CommandStats, DatabaseKeys, NodeFacts, NodeSnapshot, RedisRules, database_of};
 pub use stats::activity::{ClientCensus, ClientSecond, ListedConnection};
 pub use stats::answers::{AnswerOutcome, KeyspaceAnswers, KeyspacePlace, ReplyCounters};
+pub use stats::counters::ClientCounters;
 pub use stats::slow::{SlowRequest, SlowRequests};
 pub use stats::usage::{Meter, Usage, UsageRate};
+pub use work::{ClientWork, RedisLogin};
 
 /// The connections that have completed the handshake, and their requests in progress.
 #[derive(Debug)]
@@ -88,44 +83,6 @@ pub struct Clients {
     connections: Connections,
     redis: RedisFront,
     demand_taken_at: Instant,
-}
-
-/// A client request that the connection layer cannot answer itself. The layer's caller must carry it out.
-#[derive(Debug)]
-pub enum ClientWork {
-    /// A data request, to be passed to the shard that owns the key. Answered with [`Clients::answer`].
-    Request(ClientRequest),
-    /// A request for notifications about changed keys, to be passed to this shard's protocol core. Answered with
-    /// [`Clients::answer_changes`].
-    Changes(Box<ChangesRequest>),
-    /// A request for the topology. Answered with [`Clients::send_topology`].
-    Topology { request_id: u32 },
-    /// A request to create this keyspace. The command that needs it waits until it exists in the cluster.
-    Keyspace(Box<Keyspace>),
-    /// A Redis client's login. Answered with [`Clients::log_in_redis`].
-    RedisLogin(Box<RedisLogin>),
-    /// A script for the interpreter to run. Answered with [`Clients::answer_script`].
-    Script(Box<ScriptCall>),
-    /// A question for all shards of the node, which each answer with [`Clients::inform`]. Answered with
-    /// [`Clients::answer_inquiry`].
-    Inquiry(Box<Inquiry>),
-}
-
-/// A Redis client's user name and password, plus the other `HELLO` arguments if it logs in with that command.
-pub type RedisLogin = (RedisCredentials, Option<Hello>);
-
-/// Counters of client connections and Redis commands since the start of the shard.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ClientCounters {
-    pub opened: u64,
-    /// Connections refused because the shard was at its connection limit.
-    pub refused: u64,
-    /// Connections closed because of malformed frames.
-    pub malformed: u64,
-    /// Connections closed because a frame stayed incomplete or replies unread for too long.
-    pub slow: u64,
-    /// Commands of Redis clients.
-    pub redis_commands: u64,
 }
 
 /// Methods that open, serve and close a connection, in the order in which they are called.
@@ -268,6 +225,16 @@ impl Clients {
         self.redis.answer_script(&mut self.connections, call, reply, now);
     }
 
+    /// Adds this shard's part to an inquiry. Each shard of the node must do so once.
+    pub fn inform(&mut self, inquiry: &mut Inquiry, now: Now) {
+        self.redis.inform(&self.connections, inquiry, now);
+    }
+
+    /// Replies to [`ClientWork::Inquiry`].
+    pub fn answer_inquiry(&mut self, inquiry: &Inquiry, now: Now) {
+        self.redis.answer_inquiry(&mut self.connections, inquiry, now);
+    }
+
     /// Replies to [`ClientWork::Topology`].
     pub fn send_topology(&mut self, client: Ticket, request_id: u32, topology: &TopologyReply, now: Instant) {
         self.connections.reply(client, request_id, &Reply::Topology(topology), now);
@@ -402,120 +369,5 @@ impl Clients {
     /// started, so they can retry on another node.
     pub fn end_idle(&mut self, now: Instant) {
         self.connections.end_all(now, |_| true);
-    }
-}
-
-/// Methods that update what the connections know about the node and the cluster.
-impl Clients {
-    /// Sets how the node divides the ring between its shards, so that key listings query all shards.
-    pub fn set_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
-        self.connections.layout = (bits, shards);
-    }
-
-    /// The facts about the node that are reported to Redis clients.
-    pub fn node_facts(&mut self) -> &mut NodeFacts {
-        self.redis.node_facts()
-    }
-
-    /// Makes Redis commands wait for newly created keyspaces, which other shards may not know yet. A keyspace is new if
-    /// it is in `keyspaces` but not in the previous list, `former`.
-    pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
-        let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
-        self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
-    }
-
-    /// Sets the keyspaces that are ready for requests, and gives each its own request counters. The caller must ensure
-    /// that no shard of the node receives a request for one of them before it knows that keyspace.
-    pub fn set_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
-        self.connections.answers.add_keyspaces(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
-        let databases = &mut self.redis.node_facts().databases;
-        *databases = keyspaces.iter().filter_map(|keyspace| database_of(&keyspace.name)).collect();
-        databases.sort_unstable();
-        self.redis.keyspaces_arrived(&mut self.connections, now);
-    }
-
-    /// Applies the users and quotas of `view`, and ends the connections whose principal is not valid in it. Call it
-    /// after [`Clients::set_layout`].
-    pub fn set_users(&mut self, view: &ClusterView, now: Instant) {
-        let Connections { accounts, all, layout, .. } = &mut self.connections;
-        let (access, shards) = (&view.access, view.ring.nodes().len() * usize::from(layout.1.get()));
-        let has_new_users = *accounts.access() != **access;
-        accounts.set_rules(access, (&view.quotas, shards), now);
-        // A user may have logged in at the first shard before this shard knew the user.
-        for (_, connection) in
-            all.iter_mut().filter(|(_, connection)| has_new_users && access.knows(connection.principal))
-        {
-            connection.account = accounts.index_of(connection.principal);
-        }
-        let is_gone = |connection: &Connection| {
-            !connection.codec.demand().is_some_and(|demand| demand.needs_login) && !access.knows(connection.principal)
-        };
-        let gone = self.connections.all.iter_mut().filter(|(_, connection)| is_gone(connection));
-        let gone: Vec<Ticket> = gone.map(|(client, _)| client).collect();
-        for client in gone {
-            let message = LoginError::Needed.to_string();
-            let error = ErrorReply { code: ErrorCode::Authentication, ends_connection: true, message };
-            self.connections.end_with(client, &error, now);
-            self.redis.wake(&mut self.connections, client, now, |redis| redis.drop_input());
-        }
-    }
-
-    /// Sets the time from which a request counts in [`SlowRequests::over_threshold`]. By default none does.
-    pub fn set_slow_after(&mut self, after: Duration) {
-        self.connections.slow_after = after;
-    }
-
-    /// Sets the limit for new connections. Open ones stay open.
-    pub fn set_connections_max(&mut self, connections_max: usize) {
-        self.connections.connections_max = connections_max;
-    }
-
-    /// Measures the demand of the users with quotas, for [`Shard::quota_use`](crate::Shard::quota_use). Call it on each
-    /// tick. Returns `None` if there are no quotas, or no report is due.
-    pub fn take_demand(&mut self, now: Instant) -> Option<BTreeMap<u64, QuotaDemand>> {
-        let is_due = self.connections.accounts.has_quotas() && QUOTA_INTERVAL <= now - self.demand_taken_at;
-        is_due.then(|| {
-            self.demand_taken_at = now;
-            self.connections.accounts.take_demand(now)
-        })
-    }
-
-    /// Applies the answer of [`Shard::share_quotas`](crate::Shard::share_quotas).
-    pub fn set_shares(&mut self, shares: QuotaShares, now: Instant) {
-        self.connections.accounts.set_shares(shares, now);
-    }
-}
-
-/// Counters and gauges.
-impl Clients {
-    pub fn len(&self) -> usize {
-        self.connections.all.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.connections.all.is_empty()
-    }
-
-    /// Returns the number of client frames or Redis commands that still await a reply.
-    pub fn calls(&self) -> usize {
-        self.connections.calls.len().max(self.redis.unanswered())
-    }
-
-    /// True if any connection is being kept open so that its client can read the final message.
-    pub fn has_ending(&self) -> bool {
-        self.connections.all.iter().any(|connection| matches!(connection.stage, ConnectionStage::Ending { .. }))
-    }
-
-    pub fn counters(&self) -> &ClientCounters {
-        &self.connections.counters
-    }
-
-    /// Returns the shard's counters of replies to clients, by keyspace.
-    pub fn answers(&self) -> &ReplyCounters {
-        &self.connections.answers
-    }
-
-    pub fn command_stats(&self) -> &CommandStats {
-        self.redis.command_stats()
     }
 }

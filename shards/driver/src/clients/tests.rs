@@ -1,5 +1,6 @@
 //! Backpressure, limits and memory accounting, with clients that read slowly, ask for much or send malformed frames.
 
+use core::num::NonZeroU16;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -9,16 +10,19 @@ use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::key_list::{KeyCursor, KeyQuery};
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, CONNECTION_IN_FLIGHT_MAX, FRAME_BODY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::object::{EncodedObject, SiblingKind};
-use rondo_protocol::ring::{KeyRef, ObjectKey, Token};
+use rondo_protocol::ring::{KeyRef, ObjectKey, Token, VNodeBits};
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::view::{ClusterView, ConflictPolicy};
 use rondo_protocol::wire::client_message::{encode_keys, encode_ping};
 use rondo_protocol::wire::hello::PROTOCOL_VERSION;
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer, decode_reply, encode_batch, encode_data, next_frame};
+use rondo_protocol::wire::{
+    BatchKind, ClientReply, DataAnswer, ErrorCode, decode_reply, encode_batch, encode_data, next_frame,
+};
 
 use super::codec::Codec;
+use super::connection::Connection;
 use super::limits::*;
 use super::*;
 

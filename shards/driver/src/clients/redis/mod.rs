@@ -43,7 +43,9 @@ mod keyspaces;
 mod lanes;
 mod lists;
 mod login;
+mod monitoring;
 mod replies;
+mod script_call;
 mod scripts;
 mod tasks;
 #[cfg(test)]
@@ -69,7 +71,7 @@ pub(crate) use keyspaces::database_keyspace;
 use lanes::Lanes;
 pub use login::{RedisGreeting, RefusedLogin};
 use replies::ReplyQueue;
-pub use scripts::ScriptCall;
+pub use script_call::ScriptCall;
 use tasks::{FollowUp, Task};
 
 /// The state of a connection that speaks the Redis protocol.

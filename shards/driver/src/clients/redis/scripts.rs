@@ -24,20 +24,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
-use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::{ObjectKey, Token};
-use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Protocol, Reply, ScriptKey, ScriptTask, Step};
+use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Reply, ScriptKey, ScriptTask, Step};
 
 use super::commands::{BEGUN, Progress};
 use super::edit::{MADE, ReplaceEdit, version_in};
 use super::keys::object_key;
 use super::keyspaces::lifetimes_of;
 use super::replies::state_of;
+use super::script_call::ScriptCall;
 use super::tasks::{FollowUp, Task, TaskKind};
 use super::texts::{error_of, needs_register};
 use super::turns::{ScriptPlace, ScriptTurn, WaitingScript};
@@ -50,23 +49,6 @@ const CONTENDED: &str = "TRYAGAIN other clients modified the key during every at
 
 /// The error for a script that has waited too long for other scripts on its key.
 const LATE: &str = "TRYAGAIN the script did not start: timed out waiting for other scripts on its key";
-
-/// A request to the interpreter to run a script. After the run, the same value is passed to
-/// [`Clients::answer_script`](crate::clients::Clients::answer_script).
-#[derive(Debug)]
-pub struct ScriptCall {
-    /// The shard that owns the client's connection.
-    pub home: ShardIndex,
-    pub task: Arc<ScriptTask>,
-    /// The key and its content, which the interpreter modifies.
-    pub key: ScriptKey,
-    pub protocol: Protocol,
-    client: Ticket,
-    /// The content of the key when the script begins.
-    before: KeyState,
-    /// The bytes charged for this script to the shard's memory limit for requests in progress.
-    bytes: usize,
-}
 
 /// A script that is not answered yet.
 #[derive(Clone, PartialEq, Debug)]

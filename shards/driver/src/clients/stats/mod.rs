@@ -2,5 +2,6 @@
 
 pub(super) mod activity;
 pub(super) mod answers;
+pub(super) mod counters;
 pub(super) mod slow;
 pub(super) mod usage;
