@@ -311,11 +311,14 @@ pub(crate) const LOCK_LEFT_WITHIN: Duration = Duration::from_secs(2);
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
 /// Maximum bytes of keys and values in one chunk of an import or export. A chunk may exceed this by one record.
 pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
-/// Maximum number of attempts for one chunk of keys in an import or export. Each attempt is limited by `--timeout`.
-/// Together, the attempts outlast a node restart.
-pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
-/// The pause after the first failed attempt of an import or export. It grows by this much with each further attempt.
-pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
+/// The pauses between consecutive failed attempts of an import, export or restore, in milliseconds. Each attempt is
+/// limited by `--timeout`. Together, the attempts outlast a node restart.
+pub(crate) const TRANSFER_PAUSES_MILLIS: [u64; 11] = [50, 100, 200, 400, 550, 700, 800, 1600, 3200, 5000, 7000];
+/// Maximum number of attempts to write a key in an import or restore. The pauses between them take 20 seconds.
+pub(crate) const TRANSFER_WRITE_ATTEMPTS_MAX: usize = TRANSFER_PAUSES_MILLIS.len() + 1;
+/// Maximum number of consecutive attempts of an export that read nothing. The pauses between them take 3 seconds. The
+/// limit is lower than for writes, so that an export reports lost data soon.
+pub(crate) const TRANSFER_READ_ATTEMPTS_MAX: usize = 8;
 /// Maximum size of an input row that an import keeps in memory, in bytes. It fits the largest value with JSON escapes.
 pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The same limit for a row with siblings, or of which only one field is stored. It fits the largest object with JSON
@@ -420,12 +423,6 @@ pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
 /// The number of groups of keys that a restore writes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
-/// Maximum number of attempts to restore a key whose requests fail. Including the pauses between them, all attempts
-/// take about half a minute.
-pub(crate) const RESTORE_ROUNDS_MAX: u32 = 12;
-/// The initial pause between two attempts to restore a group of keys. The pause doubles after each attempt, until it is
-/// 64 times this value.
-pub(crate) const RESTORE_PAUSE: Duration = Duration::from_millis(50);
 /// A restore treats two expiry times as equal if they differ by at most this much. The tolerance covers the clock skew
 /// of healthy nodes (up to half a second) plus the latency of a put.
 pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);

@@ -14,9 +14,10 @@ use crate::cli::connection::admin_client::call;
 use crate::cli::connection::admin_port;
 use crate::cli::output::refusal::explain;
 use crate::cli::text::{key_text, unix_millis_of};
+use crate::cli::transfer::retry::{Attempt, Next, Retrier, is_worth_retrying};
 use crate::cli::transfer::{ExpiringValue, Record};
 use crate::cli::{Exit, Failure};
-use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS, TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
+use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS};
 use crate::page::value_digest;
 
 /// The number of keys that an export reads in its first batch, before it knows how large the values are.
@@ -66,13 +67,20 @@ impl Pages {
         let send = |part| sender.send(Ok(part)).map_err(|_| Failure::new(Exit::Failed, "the export has stopped"));
         loop {
             let Keys { keys, next } = self.list(cursor)?;
-            let (mut left, mut failures) = (VecDeque::from(keys), 0);
-            while !left.is_empty() {
+            let mut left = VecDeque::from(keys);
+            Retrier::READS.run(|attempt| {
+                if left.is_empty() {
+                    return Ok(Next::Done(()));
+                }
                 let (records, error) = self.get_chunk(&mut left)?;
-                failures = if records.is_empty() { failures + 1 } else { 0 };
+                let has_advanced = !records.is_empty();
                 send(Part::Records(records))?;
-                error.map_or(Ok(()), |error| self.pause_or_fail(&error, failures))?;
-            }
+                match error {
+                    None => Ok(Next::Continue),
+                    Some(error) if has_advanced && is_worth_retrying(&error) => Ok(Next::Continue),
+                    Some(error) => self.retry_or_fail(attempt, &error),
+                }
+            })?;
             let Some(next) = next else { return Ok(()) };
             send(Part::PageEnd(next))?;
             cursor = next;
@@ -80,14 +88,10 @@ impl Pages {
     }
 
     fn list(&self, cursor: KeyCursor) -> Result<Keys, Failure> {
-        let mut failures = 0;
-        loop {
-            failures += 1;
-            match self.client.keys(&self.wanted.clone().cursor(cursor), &self.options) {
-                Ok(keys) => return Ok(keys),
-                Err(error) => self.pause_or_fail(&error, failures)?,
-            }
-        }
+        Retrier::READS.run(|attempt| match self.client.keys(&self.wanted.clone().cursor(cursor), &self.options) {
+            Ok(keys) => Ok(Next::Done(keys)),
+            Err(error) => self.retry_or_fail(attempt, &error),
+        })
     }
 
     /// Fetches the values for the next chunk of keys in the queue `left`. Returns the fetched records, and the last
@@ -138,10 +142,9 @@ impl Pages {
         Ok(())
     }
 
-    fn pause_or_fail(&self, error: &Error, failures: u32) -> Result<(), Failure> {
-        if error.is_retryable() && failures < TRANSFER_ROUNDS_MAX {
-            std::thread::sleep(TRANSFER_PAUSE * failures);
-            return Ok(());
+    fn retry_or_fail<T>(&self, attempt: Attempt, error: &Error) -> Result<Next<T>, Failure> {
+        if let Some(retry) = attempt.retry_after(error) {
+            return Ok(Next::Retry(retry));
         }
         let failure = Failure::of_read(error);
         Err(match explain(error, &self.client.routing(), self.keyspace.as_bytes(), self.level) {

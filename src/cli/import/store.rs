@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rondo_client::blocking::Client;
-use rondo_client::{BadInput, Context, Error, Level, Operation, Options, Outcome as Answer, Refusal};
+use rondo_client::{BadInput, Changed, Context, Error, Level, Operation, Options, Refusal};
 use rondo_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
@@ -14,9 +14,13 @@ use super::chunks::{Origin, Reject};
 use crate::cli::Failure;
 use crate::cli::output::refusal::explain;
 use crate::cli::text::ttl_word;
+use crate::cli::transfer::bulk::{Round, write_all};
 use crate::cli::transfer::fence_counter;
+use crate::cli::transfer::retry::Retrier;
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
-use crate::limits::{TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
+
+/// A record, and its position in the input.
+type Row = (Origin, Record);
 
 pub(super) struct Store {
     client: Client,
@@ -75,34 +79,25 @@ impl Store {
 
     /// Writes `records` to the cluster; of several records with the same key, only the last is written. Returns the
     /// records that the cluster refused because of their content.
-    pub(super) fn put(&self, records: Vec<(Origin, Record)>) -> Result<Vec<(Origin, Reject)>, Failure> {
+    pub(super) fn put(&self, records: Vec<Row>) -> Result<Vec<(Origin, Reject)>, Failure> {
         if self.is_dry_run {
             return Ok(Vec::new());
         }
-        let last: HashMap<&Bytes, &(Origin, Record)> = records.iter().map(|item| (&item.1.key, item)).collect();
+        let last: HashMap<&Bytes, &Row> = records.iter().map(|item| (&item.1.key, item)).collect();
         let (mut left, mut refused): (Vec<_>, Vec<_>) = (last.into_values().collect(), Vec::new());
         if let Some(index) = left.iter().position(|(_, record)| fence_counter::is_counter(&self.keyspace, &record.key))
         {
             let (origin, record) = left.swap_remove(index);
             refused.extend(self.raise_fence_counter(record)?.map(|reject| (origin.clone(), reject)));
         }
-        for round in 1.. {
-            let errors = self.put_once(&left.iter().map(|(_, record)| record).collect::<Vec<_>>());
-            for (item @ (origin, record), error) in core::mem::take(&mut left).into_iter().zip(errors) {
-                match error {
-                    None => {}
-                    Some(error @ Error::Refused { refusal: Refusal::TooManySiblings | Refusal::BadTtl, .. }) => {
-                        refused.push((origin.clone(), Reject::of_record(error.to_string(), record)));
-                    }
-                    Some(error) if round < TRANSFER_ROUNDS_MAX && may_pass(&error) => left.push(item),
-                    Some(error) => return Err(self.failure(&error)),
-                }
+        let give_up = |(origin, record): &Row, error| match error {
+            Error::Refused { refusal: Refusal::TooManySiblings | Refusal::BadTtl, .. } => {
+                refused.push((origin.clone(), Reject::of_record(error.to_string(), record)));
+                Ok(())
             }
-            if left.is_empty() {
-                break;
-            }
-            std::thread::sleep(TRANSFER_PAUSE * round);
-        }
+            _ => Err(self.failure(&error)),
+        };
+        write_all(Retrier::WRITES, left, |rows, round| self.put_once(rows, round), give_up)?;
         Ok(refused)
     }
 
@@ -114,36 +109,33 @@ impl Store {
         raised.map(|()| None).map_err(|error| self.failure(&error))
     }
 
-    /// Makes one attempt to write `records`, and returns each record's error, if any.
+    /// Makes one attempt to write `rows`.
     ///
     /// A record's first value replaces all values (siblings) that the key currently has. Its other values are then
     /// added one by one. A retry therefore overwrites whatever a failed attempt has written, and is safe after any
     /// error.
-    fn put_once(&self, records: &[&Record]) -> Vec<Option<Error>> {
-        let (mut errors, mut contexts) = (vec![None; records.len()], vec![Context::default(); records.len()]);
-        if self.keyspace.policy == ConflictPolicy::Siblings {
-            let gets = records.iter().map(|record| Operation::get(record.key.clone())).collect();
-            for (index, answer) in self.client.batch(gets, &self.reads).into_iter().enumerate() {
-                match answer {
-                    Ok(Answer::Get(found)) => contexts[index] = found.context,
-                    answer => errors[index] = answer.err(),
-                }
-            }
-        }
+    fn put_once<'a>(&self, rows: Vec<&'a Row>, round: &mut Round<&'a Row>) -> Result<(), Failure> {
+        let with_puts = |row: &'a Row, mut context: Context| {
+            let Record { key, values } = &row.1;
+            // The puts are built lazily, so that each TTL is computed just before its put is sent.
+            let puts = values.iter().map(move |value| {
+                let put = Operation::put(key.clone(), value.bytes.clone()).ttl(self.ttl_of(value, now_millis()));
+                put.seen(core::mem::take(&mut context))
+            });
+            (row, puts)
+        };
+        let puts = if self.keyspace.policy == ConflictPolicy::Siblings {
+            let states = round.get(rows, |(_, record)| record.key.clone(), |gets| self.client.batch(gets, &self.reads));
+            states.into_iter().map(|(row, found)| with_puts(row, found.context)).collect()
+        } else {
+            rows.into_iter().map(|row| with_puts(row, Context::default())).collect()
+        };
         let writes = self.reads.clone().level(self.level.unwrap_or_default());
-        for place in 0..records.iter().map(|record| record.values.len()).max().unwrap_or(0) {
-            let (now, mut indexes, mut puts) = (now_millis(), Vec::new(), Vec::new());
-            for (index, record) in records.iter().enumerate().filter(|(index, _)| errors[*index].is_none()) {
-                let Some(value) = record.values.get(place) else { continue };
-                let put = Operation::put(record.key.clone(), value.bytes.clone()).ttl(self.ttl_of(value, now));
-                puts.push(put.seen(core::mem::take(&mut contexts[index])));
-                indexes.push(index);
-            }
-            for (index, answer) in indexes.into_iter().zip(self.client.batch(puts, &writes)) {
-                errors[index] = answer.err();
-            }
-        }
-        errors
+        round.put(puts, |puts| self.client.batch(puts, &writes));
+        // Stop if a node has rejected the connection or violated the protocol. An import reports only its last error,
+        // so a refusal of the retry would hide that this outcome is unknown.
+        let broken = round.errors().find(|error| error.changed() == Changed::Perhaps && !error.is_retryable());
+        broken.map_or(Ok(()), |error| Err(self.failure(error)))
     }
 
     fn failure(&self, error: &Error) -> Failure {
@@ -153,8 +145,4 @@ impl Store {
             None => failure,
         }
     }
-}
-
-fn may_pass(error: &Error) -> bool {
-    error.is_retryable() || matches!(error, Error::Refused { refusal: Refusal::ReplyFull | Refusal::NotRemembered, .. })
 }

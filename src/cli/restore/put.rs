@@ -8,13 +8,13 @@
 //! put has an unknown outcome, the worker reads that key again before it retries. A successful put is therefore not
 //! repeated, and an interrupted restore can safely run again.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use rondo_client::blocking::Client;
-use rondo_client::{Changed, Error, Get, Operation, Options, Outcome as Answer};
+use rondo_client::{Error, Get, Operation, Options};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::Refusal;
@@ -28,10 +28,12 @@ use super::slice::Slice;
 use super::source::RestoreSource;
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
+use crate::cli::transfer::bulk::{Round, write_all};
 use crate::cli::transfer::fence_counter;
+use crate::cli::transfer::retry::Retrier;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::jobs::coverage::judge;
-use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
+use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE};
 
 /// Restores the backups by writing their keys to a running cluster, and prints the result.
 pub(super) fn restore(
@@ -159,22 +161,21 @@ impl Worker {
             return Ok(Tally { deleted: keys.len() as u64, ..Tally::default() });
         };
         let options = Options::new().keyspace(name).timeout(self.timeout);
-        let mut work = Work { left: keys, put_before: HashSet::new(), is_last_round: false, tally: Tally::default() };
-        for round in 0..RESTORE_ROUNDS_MAX {
-            work.is_last_round = round + 1 == RESTORE_ROUNDS_MAX;
-            self.round(&mut work, keyspace, &options)?;
-            if work.left.is_empty() {
-                break;
-            }
-            std::thread::sleep(RESTORE_PAUSE * (1 << round.min(6)));
-        }
+        let (mut work, mut failed) =
+            (Work { keyspace, options, put_before: HashSet::new(), tally: Tally::default() }, Tally::default());
+        let write = |keys, round: &mut Round<Restored>| {
+            self.restore_once(&mut work, keys, round);
+            Ok(())
+        };
+        write_all(Retrier::WRITES, keys, write, |restored, error| give_up(&restored, &error, &mut failed))?;
+        work.tally.add(failed);
         Ok(work.tally)
     }
 
     /// Makes one attempt to restore the remaining keys of a group: reads them from the cluster, and puts the missing
     /// values.
-    fn round(&self, work: &mut Work, keyspace: &Keyspace, options: &Options) -> Result<(), Failure> {
-        let mut keys = core::mem::take(&mut work.left);
+    fn restore_once(&self, work: &mut Work<'_>, mut keys: Vec<Restored>, round: &mut Round<Restored>) {
+        let (keyspace, options) = (work.keyspace, &work.options);
         let count_of = |restored: &Restored| {
             let is_counter = fence_counter::is_counter(keyspace, restored.key.key());
             restored.values.last().filter(|_| is_counter).and_then(|(digits, _)| fence_counter::number_of(digits))
@@ -183,21 +184,12 @@ impl Worker {
             let counter = keys.swap_remove(index);
             match fence_counter::raise(&self.client, keyspace, options, count) {
                 Ok(()) => work.tally.restored += 1,
-                Err(error) => work.fail(counter, &error)?,
+                Err(error) => round.fail(counter, error),
             }
         }
-        let gets = keys.iter().map(|restored| Operation::get(Bytes::copy_from_slice(restored.key.key()))).collect();
-        let looks = self.client.batch(gets, options);
-        let mut puts = VecDeque::new();
-        for (restored, look) in keys.into_iter().zip(looks) {
-            let found = match look {
-                Ok(Answer::Get(found)) => found,
-                Ok(Answer::Written(_) | Answer::Change(_)) => unreachable!("a get is answered as one"),
-                Err(error) => {
-                    work.fail(restored, &error)?;
-                    continue;
-                }
-            };
+        let send = |operations| self.client.batch(operations, options);
+        let mut puts = Vec::new();
+        for (restored, found) in round.get(keys, |restored| Bytes::copy_from_slice(restored.key.key()), send) {
             let put_before = work.put_before.contains(restored.key.routed());
             match action_for(&restored, &found, keyspace, self.existing, put_before) {
                 // Count the key as restored: an earlier attempt wrote it, and only the reply was lost.
@@ -207,68 +199,33 @@ impl Worker {
                 Action::Expired => work.tally.add(Tally { deleted: 1, expired: 1, ..Tally::default() }),
                 Action::Put(operations) => {
                     work.put_before.insert(restored.key.routed().clone());
-                    puts.push_back((restored, operations.into_iter()));
+                    puts.push((restored, operations.into_iter()));
                 }
             }
         }
-        self.put(work, puts, options)
-    }
-
-    /// Sends the puts in rounds: the first value of every key, then the second, and so on. Two puts of the same key are
-    /// therefore never concurrent.
-    fn put(&self, work: &mut Work, mut puts: VecDeque<Puts>, options: &Options) -> Result<(), Failure> {
-        while !puts.is_empty() {
-            let (mut going, mut operations) = (Vec::new(), Vec::new());
-            for (restored, mut rest) in puts.drain(..) {
-                match rest.next() {
-                    Some(operation) => {
-                        operations.push(operation);
-                        going.push((restored, rest));
-                    }
-                    None => work.tally.restored += 1,
-                }
-            }
-            let answers = self.client.batch(operations, options);
-            for (answer, (restored, rest)) in answers.into_iter().zip(going) {
-                match answer {
-                    Ok(_) => puts.push_back((restored, rest)),
-                    Err(error) => work.fail(restored, &error)?,
-                }
-            }
-        }
-        Ok(())
+        work.tally.restored += round.put(puts, send);
     }
 }
 
-/// A key being restored, and its remaining put operations.
-type Puts = (Restored, std::vec::IntoIter<Operation>);
-
-struct Work {
-    left: Vec<Restored>,
+/// The state of the restore of one group of keys.
+struct Work<'a> {
+    keyspace: &'a Keyspace,
+    options: Options,
     /// The keys that an earlier attempt of this restore has already tried to write.
     put_before: HashSet<Bytes>,
-    is_last_round: bool,
     tally: Tally,
 }
 
-impl Work {
-    /// Handles a failed request for one key. Aborts the restore if the key's keyspace has been dropped. Queues the key
-    /// for a retry if that may help and attempts remain. Otherwise counts the key as failed.
-    fn fail(&mut self, restored: Restored, error: &Error) -> Result<(), Failure> {
-        if let Error::Refused { refusal: Refusal::UnknownKeyspace, .. } = error {
-            let name = restored.key.keyspace().escape_ascii();
-            let text = "it was dropped during the restore; create it, then restore again";
-            return Err(Failure::new(Exit::Refused, format!("the cluster has no keyspace {name}: {text}")));
-        }
-        let may_help = error.is_retryable() || error.changed() == Changed::Perhaps;
-        if may_help && !self.is_last_round {
-            self.left.push(restored);
-            return Ok(());
-        }
-        self.tally.refused += 1;
-        self.tally.name(format!("{}: {error}", restored.key.key().escape_ascii()));
-        Ok(())
+/// Counts a key that is not retried as refused. Aborts the restore if the key's keyspace has been dropped.
+fn give_up(restored: &Restored, error: &Error, tally: &mut Tally) -> Result<(), Failure> {
+    if let Error::Refused { refusal: Refusal::UnknownKeyspace, .. } = error {
+        let name = restored.key.keyspace().escape_ascii();
+        let text = "it was dropped during the restore; create it, then restore again";
+        return Err(Failure::new(Exit::Refused, format!("the cluster has no keyspace {name}: {text}")));
     }
+    tally.refused += 1;
+    tally.name(format!("{}: {error}", restored.key.key().escape_ascii()));
+    Ok(())
 }
 
 #[cfg(test)]

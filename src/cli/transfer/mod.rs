@@ -1,7 +1,10 @@
 //! The parts that `rondo import` and `rondo export` share: records and their JSON lines, and the progress file.
+//! `rondo backup restore` also uses [`bulk`], [`retry`] and [`fence_counter`].
 
+pub(super) mod bulk;
 pub(super) mod fence_counter;
 pub(super) mod redis_server;
+pub(super) mod retry;
 
 use std::borrow::Cow;
 use std::io::{self, Write};
