@@ -100,7 +100,8 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     assert!(text(&refused.stderr).contains("n2 is unreachable"), "{refused:?}");
     let report = repair(&mut cluster, 0, &[]);
     assert!(text(&report.stdout).starts_with(&format!("{VNODES} comparisons")), "{report:?}");
-    assert!(text(&report.stderr).contains(&format!("{VNODES} comparisons could not be made")), "{report:?}");
+    let missed = format!("on unreachable nodes ({VNODES} of {} comparisons)", 2 * VNODES);
+    assert!(text(&report.stderr).contains(&missed), "{report:?}");
 }
 
 #[test]

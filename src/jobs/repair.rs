@@ -98,8 +98,12 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
         }
         0 => (JobState::Done, String::new()),
         missed => {
-            let why = "the other replica is unreachable; these comparisons will run when it is back";
-            (JobState::Done, format!("{missed} comparisons could not be made: {why}"))
+            let message = format!(
+                "some key ranges were not compared with their replicas on unreachable nodes ({missed} of {asked} \
+                 comparisons); `rondo status` names those nodes: bring them back, and the remaining comparisons run \
+                 automatically"
+            );
+            (JobState::Done, message)
         }
     };
     let result = RepairResult {
