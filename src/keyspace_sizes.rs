@@ -34,13 +34,13 @@ pub(crate) fn keyspace_sizes(status: &NodeStatus) -> Vec<KeyspaceSize> {
     let troubles = status.peers.iter().filter_map(|peer| peer.said?.troubles).fold(status.troubles, Troubles::and);
     // Maps a replication factor to the number of virtual nodes that this node stores. It is a cache: there are few
     // distinct factors.
-    let mut kept_vnodes = std::collections::BTreeMap::new();
+    let mut stored_vnodes = std::collections::BTreeMap::new();
     let keyspace_size = |keyspace: &Keyspace| {
-        let kept = *kept_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {
+        let stored = *stored_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {
             let shares = view.ring.shares((*copies).into());
             shares.iter().find(|share| share.node == view.me).map_or(0, |share| share.held as u64)
         });
-        let size = in_cluster(stored_here(status, keyspace), kept, view.ring.bits().count() as u64);
+        let size = in_cluster(stored_here(status, keyspace), stored, view.ring.bits().count() as u64);
         let size = size.filter(|_| is_counted);
         KeyspaceSize {
             name: keyspace.name.clone(),
@@ -54,11 +54,11 @@ pub(crate) fn keyspace_sizes(status: &NodeStatus) -> Vec<KeyspaceSize> {
     view.keyspaces.iter().map(keyspace_size).collect()
 }
 
-/// Extrapolates one node's counts (`here`) to the whole cluster. The node stores `kept_vnodes` of the ring's `vnodes`
+/// Extrapolates one node's counts (`here`) to the whole cluster. The node stores `stored_vnodes` of the ring's `vnodes`
 /// virtual nodes. Returns `None` if it stores none.
-fn in_cluster(here: KeyspaceCount, kept_vnodes: u64, vnodes: u64) -> Option<KeyspaceCount> {
-    let scale = |count: u64| count.saturating_mul(vnodes).checked_div(kept_vnodes);
-    let is_estimate = here.is_estimate || kept_vnodes < vnodes;
+fn in_cluster(here: KeyspaceCount, stored_vnodes: u64, vnodes: u64) -> Option<KeyspaceCount> {
+    let scale = |count: u64| count.saturating_mul(vnodes).checked_div(stored_vnodes);
+    let is_estimate = here.is_estimate || stored_vnodes < vnodes;
     Some(KeyspaceCount {
         keys: scale(here.keys)?,
         expiring: scale(here.expiring)?,

@@ -16,10 +16,10 @@ use crate::limits::REST_CLIENTS_MAX;
 use crate::supervisor::Lifecycle;
 
 #[derive(Default)]
-pub(crate) struct Clients(Mutex<Kept>);
+pub(crate) struct Clients(Mutex<ClientCache>);
 
 #[derive(Default)]
-struct Kept {
+struct ClientCache {
     /// The certificate authorities that the cached clients trust.
     authorities: Vec<Authority>,
     /// The cached clients, least recently used first. There are at most [`REST_CLIENTS_MAX`].
@@ -58,8 +58,8 @@ impl Clients {
     /// from `access`. All clients are outdated when the certificate authorities change, because the node then has a new
     /// certificate.
     fn of(&self, principal: Principal, access: &Access) -> Arc<OnceCell<Client>> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Kept { authorities, clients } = &mut *kept;
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let ClientCache { authorities, clients } = &mut *cache;
         if *authorities != access.authorities {
             authorities.clone_from(&access.authorities);
             clients.clear();
@@ -78,8 +78,8 @@ impl Clients {
 
     /// The routing table of a user's client. `None` if the user has no client yet.
     pub(super) fn routing(&self, principal: Principal) -> Option<Arc<Routing>> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.clients.iter().find(|known| known.principal == principal)?.client.get().map(Client::routing)
+        let cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.clients.iter().find(|known| known.principal == principal)?.client.get().map(Client::routing)
     }
 }
 
@@ -146,8 +146,8 @@ mod tests {
         assert!(access.remove(&removed) && access.remove(ANONYMOUS));
         let left = users.len() - 1;
         clients.of(users[2], &access);
-        let kept = clients.0.lock().expect("nobody panics");
-        assert!(kept.clients.len() <= left && kept.clients.iter().all(|known| access.knows(known.principal)));
+        let cache = clients.0.lock().expect("nobody panics");
+        assert!(cache.clients.len() <= left && cache.clients.iter().all(|known| access.knows(known.principal)));
     }
 
     #[test]

@@ -52,15 +52,15 @@ impl Plan {
     /// Determines which nodes `rondo dev` runs. If the directory holds data from an earlier run, reuses those nodes,
     /// except any that left the cluster. Otherwise lays out a new cluster.
     pub(super) fn new(arguments: &DevArguments, usable: &[usize]) -> Result<Plan, Failure> {
-        let kept = numbers_in(&arguments.data);
-        if kept.is_empty() {
+        let existing = numbers_in(&arguments.data);
+        if existing.is_empty() {
             let nodes = arguments.nodes.unwrap_or(NODES_DEFAULT);
             return Plan::lay_out(arguments, &(1..=nodes).collect::<Vec<_>>(), usable);
         }
-        let mut plan = Plan::lay_out(arguments, &kept, usable)?;
+        let mut plan = Plan::lay_out(arguments, &existing, usable)?;
         plan.nodes.retain(|node| !node.has_left());
         let (found, directory) = (plan.nodes.len(), plan.directory.display());
-        let is_meant = |nodes: u16| [found, kept.len()].contains(&nodes.into());
+        let is_meant = |nodes: u16| [found, existing.len()].contains(&nodes.into());
         match arguments.nodes {
             _ if found == 0 => Err(bad(format!(
                 "all nodes in {directory} have left their clusters, so there is no node to start; remove that \
@@ -127,14 +127,14 @@ impl Plan {
     /// Builds the plan for `rondo dev add`: the nodes already running in `directory`, followed by the node to start.
     /// That is a previously added node if one is stopped, and otherwise a new node.
     pub(super) fn of_running(directory: &Path, usable: &[usize]) -> Result<Plan, Failure> {
-        let kept = numbers_in(directory);
+        let existing = numbers_in(directory);
         let settings_of = |number: &u16| {
             let text = fs::read_to_string(directory.join(format!("n{number}.toml"))).ok()?;
             Some((*number, toml::from_str::<Keys>(&text).ok()?))
         };
         let is_running = |number: &u16| is_locked(&directory.join(format!("n{number}")));
         let place = directory.display();
-        let Some((first, settings)) = kept.iter().filter(|number| is_running(number)).find_map(settings_of) else {
+        let Some((first, settings)) = existing.iter().filter(|number| is_running(number)).find_map(settings_of) else {
             let start = format!("rondo dev --data {}", shell_word(&place.to_string()));
             return Err(bad(format!("no cluster runs in {place}: start one with `{start}`, or pass another --data")));
         };
@@ -150,15 +150,16 @@ impl Plan {
             data: directory.to_owned(),
             base_port: port.saturating_sub((first - 1) * PORTS_APART),
         };
-        let mut plan = Plan::lay_out(&arguments, &kept, usable)?;
+        let mut plan = Plan::lay_out(&arguments, &existing, usable)?;
         let is_stopped = |node: &&PlannedNode| !founders.contains(&node.peer.port()) && !is_locked(&node.data);
         plan.nodes.retain(|node| !node.has_left());
         let next = match plan.nodes.iter().find(is_stopped) {
             Some(stopped) => stopped.clone(),
             None => {
-                let free = (1..=DEV_NODES_MAX).find(|number| !kept.contains(number));
-                let free = free
-                    .ok_or_else(|| bad(format!("cannot add a node: the limit of {} nodes is reached", kept.len())))?;
+                let free = (1..=DEV_NODES_MAX).find(|number| !existing.contains(number));
+                let free = free.ok_or_else(|| {
+                    bad(format!("cannot add a node: the limit of {} nodes is reached", existing.len()))
+                })?;
                 Plan::lay_out(&arguments, &[free], usable)?.nodes.remove(0)
             }
         };

@@ -22,10 +22,10 @@ use crate::jobs::unix_millis;
 use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, COMMANDS_BYTES_MAX};
 
 #[derive(Default)]
-pub(crate) struct CommandRecord(Mutex<Kept>);
+pub(crate) struct CommandRecord(Mutex<CommandHistory>);
 
 #[derive(Default)]
-struct Kept {
+struct CommandHistory {
     /// Oldest first.
     commands: BTreeSet<RecordedCommand>,
     /// The data directory, once the node serves.
@@ -113,29 +113,29 @@ impl CommandRecord {
         let stored = stored.inspect_err(|error| {
             tracing::warn!(error, "cannot read the record of commands; the other members have copies")
         });
-        let mut kept = locked(&self.0);
-        kept.directory = Some((directory, keyring));
-        kept.add(stored.ok().flatten().unwrap_or_default());
-        kept.store();
+        let mut history = locked(&self.0);
+        history.directory = Some((directory, keyring));
+        history.add(stored.ok().flatten().unwrap_or_default());
+        history.store();
     }
 
     /// Adds `news`. Returns the whole record if it differs from the one with `digest`.
     pub(super) fn exchange(&self, news: &[RecordedCommand], digest: Option<u64>) -> Vec<RecordedCommand> {
         self.merge(news.iter().cloned());
-        let kept = locked(&self.0);
-        let differs = digest.is_some_and(|digest| digest != kept.digest());
-        if differs { kept.commands.iter().cloned().collect() } else { Vec::new() }
+        let history = locked(&self.0);
+        let differs = digest.is_some_and(|digest| digest != history.digest());
+        if differs { history.commands.iter().cloned().collect() } else { Vec::new() }
     }
 
     fn merge(&self, commands: impl IntoIterator<Item = RecordedCommand>) {
-        let mut kept = locked(&self.0);
-        if kept.add(commands) {
-            kept.store();
+        let mut history = locked(&self.0);
+        if history.add(commands) {
+            history.store();
         }
     }
 }
 
-impl Kept {
+impl CommandHistory {
     /// Returns whether any command was new.
     fn add(&mut self, commands: impl IntoIterator<Item = RecordedCommand>) -> bool {
         let before = self.commands.len();
@@ -188,9 +188,9 @@ mod tests {
         one.merge(other.exchange(&[], digest(&one)));
         other.merge(one.exchange(&[], digest(&other)));
         assert_eq!(other.exchange(&[], digest(&one)), [], "nothing is sent between equal copies");
-        let kept = &locked(&one.0).commands;
-        assert!(json_of(kept).to_string().len() <= COMMANDS_BYTES_MAX + 1 && 150 < kept.len());
-        assert!(kept.iter().map(|command| command.unix_ms).eq(500 - kept.len() as u64..500));
+        let history = &locked(&one.0).commands;
+        assert!(json_of(history).to_string().len() <= COMMANDS_BYTES_MAX + 1 && 150 < history.len());
+        assert!(history.iter().map(|command| command.unix_ms).eq(500 - history.len() as u64..500));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 mod backup;
 mod backup_parent;
 pub(crate) mod calls;
+mod clock;
 mod cluster_backup;
 pub(crate) mod coverage;
 mod job;
@@ -19,7 +20,6 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::StatusCode;
 use rondo_shards::{JobStart, ShardJob};
@@ -32,6 +32,7 @@ use crate::limits::JOBS_REMEMBERED;
 use crate::supervisor::Lifecycle;
 
 pub(crate) use backup::check_target;
+pub(crate) use clock::unix_millis;
 pub(crate) use job::{Ended, Job, JobKind};
 pub(crate) use prune::PruneOrder;
 pub(crate) use schedule::{ScrubSchedule, start as start_scrub_schedule};
@@ -72,20 +73,20 @@ impl NotBegun {
 #[derive(Debug)]
 pub(crate) struct Jobs {
     lifecycle: Arc<Lifecycle>,
-    kept: Mutex<Kept>,
+    recent: Mutex<RecentJobs>,
     totals: Arc<Totals>,
     backup_record: Arc<RecordFile>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct RecentJobs {
     last_id: u64,
     jobs: VecDeque<Arc<Job>>,
 }
 
 impl Jobs {
     pub(crate) fn new(lifecycle: Arc<Lifecycle>) -> Jobs {
-        Jobs { lifecycle, kept: Mutex::default(), totals: Arc::default(), backup_record: Arc::default() }
+        Jobs { lifecycle, recent: Mutex::default(), totals: Arc::default(), backup_record: Arc::default() }
     }
 
     /// Starts a job that backs up this node or the whole cluster, and returns the job's ID. If this node's backup is
@@ -131,8 +132,8 @@ impl Jobs {
 
     /// True if this node is coordinating a cluster backup.
     pub(crate) fn is_backing_up(&self) -> bool {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.jobs.iter().any(|job| job.kind == JobKind::ClusterBackup && job.is_running())
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.jobs.iter().any(|job| job.kind == JobKind::ClusterBackup && job.is_running())
     }
 
     pub(crate) fn scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {
@@ -151,12 +152,12 @@ impl Jobs {
         kind: JobKind,
         work: impl FnOnce(&Lifecycle, &Job) -> Ended + Send + 'static,
     ) -> Result<u64, NotBegun> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(running) = kept.jobs.iter().find(|job| job.kind == kind && job.is_running()) {
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(running) = recent.jobs.iter().find(|job| job.kind == kind && job.is_running()) {
             return Err(NotBegun::Running { id: running.id, kind });
         }
-        kept.last_id += 1;
-        let job = Arc::new(Job::new(kept.last_id, kind));
+        recent.last_id += 1;
+        let job = Arc::new(Job::new(recent.last_id, kind));
         let (at_work, lifecycle, totals) = (Arc::clone(&job), Arc::clone(&self.lifecycle), Arc::clone(&self.totals));
         let body = move || {
             let ended = catch_unwind(AssertUnwindSafe(|| work(&lifecycle, &at_work))).unwrap_or_else(|_| {
@@ -170,19 +171,19 @@ impl Jobs {
         thread.map_err(|error| NotBegun::NotNow(format!("cannot start a thread for the job: {error}")))?;
         tracing::info!(job = job.id, kind = kind.word(), "job started");
         let id = job.id;
-        kept.jobs.push_back(job);
-        if kept.jobs.len() > JOBS_REMEMBERED
-            && let Some(oldest) = kept.jobs.iter().position(|job| !job.is_running())
+        recent.jobs.push_back(job);
+        if recent.jobs.len() > JOBS_REMEMBERED
+            && let Some(oldest) = recent.jobs.iter().position(|job| !job.is_running())
         {
-            kept.jobs.remove(oldest);
+            recent.jobs.remove(oldest);
         }
         Ok(id)
     }
 
     /// The job with this ID.
     pub(crate) fn find(&self, id: u64) -> Option<Arc<Job>> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.jobs.iter().find(|job| job.id == id).cloned()
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.jobs.iter().find(|job| job.id == id).cloned()
     }
 
     /// Requests cancellation of a job. Returns false if there is no job with this ID.
@@ -200,14 +201,14 @@ impl Jobs {
 
     /// The last jobs, newest first.
     pub(crate) fn list(&self) -> JobList {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        JobList { jobs: kept.jobs.iter().rev().map(|job| job.report()).collect() }
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        JobList { jobs: recent.jobs.iter().rev().map(|job| job.report()).collect() }
     }
 
     /// The most recent finished job of the given kind.
     pub(crate) fn last_ended(&self, kind: JobKind) -> Option<JobReport> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.jobs.iter().rev().find(|job| job.kind == kind && !job.is_running()).map(|job| job.report())
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.jobs.iter().rev().find(|job| job.kind == kind && !job.is_running()).map(|job| job.report())
     }
 }
 
@@ -250,11 +251,6 @@ fn on_each_shard<S: Send, T: Send>(job: &Job, shards: Vec<S>, work: impl Fn(S, &
             .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     })
-}
-
-/// The wall-clock time in milliseconds since 1970.
-pub(crate) fn unix_millis() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
 #[cfg(test)]
@@ -313,8 +309,8 @@ mod tests {
                 std::thread::yield_now();
             }
         }
-        let kept = jobs.list().jobs;
-        assert_eq!(kept.len(), JOBS_REMEMBERED);
-        assert_eq!(kept[1].state, JobState::Failed);
+        let recent = jobs.list().jobs;
+        assert_eq!(recent.len(), JOBS_REMEMBERED);
+        assert_eq!(recent[1].state, JobState::Failed);
     }
 }

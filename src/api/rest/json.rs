@@ -35,3 +35,16 @@ pub(super) fn json_size(values: &[Bytes]) -> usize {
     };
     values.iter().map(|value| WRAPPING + size(value)).sum()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_values_as_json_is_never_underestimated() {
+        for value in [&b""[..], b"plain", b"\0\x1f\"\\\n", "gr\u{fc}n".as_bytes(), b"\xff", b"\xff\0", &[0xff; 100]] {
+            let value = Bytes::copy_from_slice(value);
+            assert!(text_or_base64(&value).to_string().len() < json_size(std::slice::from_ref(&value)), "{value:?}");
+        }
+    }
+}

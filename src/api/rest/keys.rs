@@ -16,7 +16,7 @@ use rondo_protocol::limits::VALUE_BYTES_MAX;
 use super::accept::prefers_json;
 use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
-use super::json::{found_json, json_size, text_or_base64};
+use super::json::{found_json, json_size};
 use super::method::other_method;
 use super::tags::{Conditions, state_of, tag_of_json};
 use super::{list, watch};
@@ -207,17 +207,4 @@ fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
         return Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_size_of_values_as_json_is_never_underestimated() {
-        for value in [&b""[..], b"plain", b"\0\x1f\"\\\n", "gr\u{fc}n".as_bytes(), b"\xff", b"\xff\0", &[0xff; 100]] {
-            let value = Bytes::copy_from_slice(value);
-            assert!(text_or_base64(&value).to_string().len() < json_size(std::slice::from_ref(&value)), "{value:?}");
-        }
-    }
 }

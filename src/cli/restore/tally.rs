@@ -90,7 +90,7 @@ pub(super) fn report(
     }
     let is_undecided = *left_alone > 0 && arguments.existing.is_none();
     if is_undecided {
-        eprint_line(format!("rondo: {}", kept_text(*left_alone, keys)));
+        eprint_line(format!("rondo: {}", left_alone_text(*left_alone, keys)));
     }
     Ok(match () {
         () if *refused > 0 => Exit::Unknown,
@@ -126,7 +126,7 @@ pub(super) fn report(
 }
 
 /// Explains that `count` keys were kept because they have other values, and names the flags that change that.
-fn kept_text(count: u64, keys: &SelectedKeys) -> String {
+fn left_alone_text(count: u64, keys: &SelectedKeys) -> String {
     match keys {
         SelectedKeys::Key(key) => format!(
             "the key {} was not restored, because it has another value or expiry time in the cluster; add --existing \
