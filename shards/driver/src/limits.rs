@@ -16,8 +16,7 @@ pub const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time without a checkpoint while the memtable holds deletes. It bounds how long an idle shard keeps the
 /// space of deleted values, and costs at most one small run in this time.
 pub const DELETES_FLUSHED_AFTER: Duration = Duration::from_secs(600);
-/// Time between two maintenance steps of the catalogue (the index of key names). A step takes about a tenth of this
-/// time.
+/// Time between two maintenance steps of the catalogue. A step takes about a tenth of this time.
 pub const CATALOGUE_STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two counts of the keys in each keyspace of a shard.
 pub const CATALOGUE_REPORT_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! The send buffer of a connection.
 
 /// Maximum capacity, in bytes, that an emptied send buffer keeps for reuse. The excess is freed.
-pub(crate) const KEPT_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const SPARE_CAPACITY_MAX: usize = 256 * 1024;
 
 /// A connection's send buffer, into which frames are encoded directly.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Outgoing {
         self.taken += count;
         if self.taken == self.bytes.len() {
             self.bytes.clear();
-            self.bytes.shrink_to(KEPT_BYTES_MAX);
+            self.bytes.shrink_to(SPARE_CAPACITY_MAX);
             self.taken = 0;
         } else if self.bytes.len() / 2 <= self.taken {
             // Move the unsent bytes to a buffer that just fits them, and free the large one.

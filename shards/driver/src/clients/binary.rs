@@ -85,7 +85,7 @@ impl Reply<'_> {
     pub(super) fn encode(&self, request_id: u32, out: &mut Vec<u8>) {
         match self {
             Reply::Data(reply) => encode_data_reply(request_id, reply, out),
-            Reply::OwnCopy(OwnAnswer { reply, kept: Some(kept) }) => encode_own_copy(request_id, reply, kept, out),
+            Reply::OwnCopy(OwnAnswer { reply, kept: Some(sum) }) => encode_own_copy(request_id, reply, sum, out),
             Reply::OwnCopy(OwnAnswer { reply, kept: None }) => encode_data_reply(request_id, reply, out),
             Reply::Batch(batch) => encode_batch_reply(request_id, batch.replies(), out),
             Reply::Keys(page) => encode_keys_reply(request_id, page, out),

@@ -88,7 +88,7 @@ pub(super) struct Call {
     pub(super) query: Option<Box<KeyQuery>>,
     /// Copies of this frame's requests, by their index in the batch. This shard uses a copy to [retry](super::retry)
     /// the request if the shard that owns the key is busy. Requests that it would not retry are not copied.
-    pub(super) kept: Vec<ClientRequest>,
+    pub(super) retry_copies: Vec<ClientRequest>,
 }
 
 /// All answers to one request or batch of a Redis client, from which the Redis front end builds its replies.
@@ -117,7 +117,7 @@ impl Call {
         bytes: usize,
         arrived: Instant,
     ) -> Call {
-        let (timings, kept) = (RequestTimings::at_once(arrived), Vec::new());
+        let (timings, retry_copies) = (RequestTimings::at_once(arrived), Vec::new());
         let (kind, batch, query, key, moved_bytes) = (asked, None, None, None, 0);
         Call {
             client,
@@ -133,7 +133,7 @@ impl Call {
             bytes,
             batch,
             query,
-            kept,
+            retry_copies,
         }
     }
 

@@ -7,7 +7,7 @@ use rondo_protocol::limits::{
     REQUEST_TIMEOUT_MAX, USERS_MAX, VALUE_BYTES_MAX,
 };
 
-use crate::buffers::outgoing::KEPT_BYTES_MAX;
+use crate::buffers::outgoing::SPARE_CAPACITY_MAX;
 
 /// Maximum memory per client connection, in bytes. It covers the requests in progress, their expected replies, and
 /// unsent replies. At the limit the connection starts no further request.
@@ -155,7 +155,7 @@ pub const SPARE_BUFFERS_MAX: usize = 32;
 pub const CLIENTS_BYTES_MAX: usize = BUFFERED_BYTES_MAX
     + REQUESTS_BYTES_MAX
     + FRAME_BODY_BYTES_MAX
-    + SPARE_BUFFERS_MAX * KEPT_BYTES_MAX
+    + SPARE_BUFFERS_MAX * SPARE_CAPACITY_MAX
     + ACTIVITY_BYTES_MAX;
 /// The memory that an idle client connection uses, in bytes: its connection state, its socket and its task.
 pub const CONNECTION_BYTES_IDLE: usize = 2 * 1024;

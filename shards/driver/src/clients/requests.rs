@@ -109,7 +109,7 @@ impl Connections {
             connection.rest = None;
         }
         match request {
-            Ok(request) if connection.codec.is_redis() => self.dispatch_kept(client, (call, item), request, now),
+            Ok(request) if connection.codec.is_redis() => self.dispatch_with_retry(client, (call, item), request, now),
             Ok(request) => self.dispatch(client, call, item, request, now).map(ClientWork::Request),
             Err(refusal) => {
                 connection.charge(&mut self.accounts, 1, 0);
@@ -232,12 +232,12 @@ impl Connections {
             self.finish(ticket, &Reply::Data(&reply), now);
             return None;
         };
-        let kept = batch.record(item, reply);
-        call.bytes += kept;
-        self.request_bytes += kept;
+        let answer_bytes = batch.record(item, reply);
+        call.bytes += answer_bytes;
+        self.request_bytes += answer_bytes;
         let (client, mut is_behind) = (call.client, false);
         if let Some(connection) = connection {
-            connection.request_bytes += kept;
+            connection.request_bytes += answer_bytes;
             is_behind = connection.is_behind || connection.rest.is_some();
         }
         if batch.is_complete() {

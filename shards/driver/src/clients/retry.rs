@@ -25,7 +25,7 @@ pub(super) struct Repeated {
 
 impl Connections {
     /// Builds the request to send to the shard that owns the key, and keeps a copy for retries.
-    pub(super) fn dispatch_kept(
+    pub(super) fn dispatch_with_retry(
         &mut self,
         client: Ticket,
         (call, item): (Ticket, u16),
@@ -33,9 +33,9 @@ impl Connections {
         arrived: Instant,
     ) -> Option<ClientWork> {
         let request = self.dispatch(client, call, item, request, arrived)?;
-        let kept = &mut self.calls.get_mut(call)?.kept;
-        kept.reserve_exact(usize::from(item == 0));
-        kept.push(request.clone());
+        let retry_copies = &mut self.calls.get_mut(call)?.retry_copies;
+        retry_copies.reserve_exact(usize::from(item == 0));
+        retry_copies.push(request.clone());
         Some(ClientWork::Request(request))
     }
 
@@ -43,7 +43,7 @@ impl Connections {
     /// must then discard the refusal. Returns false if no copy of the request was kept, or if it would time out before
     /// the retry.
     pub(super) fn repeat_later(&mut self, call: Ticket, item: u16, after: Option<Duration>, now: Instant) -> bool {
-        let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
+        let Some(request) = self.calls.get(call).and_then(|call| call.retry_copies.get(usize::from(item))) else {
             return false;
         };
         // Back off in proportion to the time already waited, so that frequent retries do not take CPU time from

@@ -80,8 +80,8 @@ pub(crate) struct QuotaExchange {
 }
 
 impl QuotaExchange {
-    /// Takes the report of one of this node's `shards`, and returns the answer. The first shard's own report also starts
-    /// the next exchange with the other nodes.
+    /// Takes the report of one of this node's `shards`, and returns the answer. The first shard's own report also
+    /// starts the next exchange with the other nodes.
     pub(crate) fn share(
         &mut self,
         now: Instant,

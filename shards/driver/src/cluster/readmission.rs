@@ -22,8 +22,8 @@ pub(crate) struct Readmission {
 }
 
 impl Readmission {
-    /// Returns the proposal to restore the voting rights of members that run on a copy of their data directory, if it is
-    /// due. Waits until the list of such members is stable. Call it a few times a second.
+    /// Returns the proposal to restore the voting rights of members that run on a copy of their data directory, if
+    /// it is due. Waits until the list of such members is stable. Call it a few times a second.
     pub(crate) fn next_change(
         &mut self,
         now: Instant,

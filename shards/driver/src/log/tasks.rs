@@ -1,4 +1,4 @@
-//! Schedules the tasks of the log's writer and of its housekeeper ([`crate::log`]), and handles their results.
+//! Schedules the tasks of the log's writer and of its housekeeper ([`crate::log`]), and tracks their progress.
 //!
 //! ```text
 //! writer:      idle ──records, space to release or to reserve──► busy ──done──► idle

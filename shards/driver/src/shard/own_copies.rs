@@ -63,14 +63,14 @@ impl LocalReads for Shard {
         options: RequestOptions,
     ) -> Option<OwnAnswer<'_>> {
         let receipt = self.core.plan_own_read(now, principal, key, options)?;
-        let (found, kept) = present_copy(&mut self.store, &self.core, key)?;
+        let (found, checksums) = copy_in_memory(&mut self.store, &self.core, key)?;
         self.core.count_own_read(now, key);
         let token_low = key.token().low32();
         let reply = match found {
             Some(object) => DataReply::Found { receipt, token_low, object },
             None => DataReply::NotFound { receipt, token_low, object: None },
         };
-        Some(OwnAnswer { reply, kept: kept.map(|kept| kept.sum) })
+        Some(OwnAnswer { reply, kept: checksums.map(|checksums| checksums.sum) })
     }
 }
 
@@ -129,7 +129,7 @@ impl Shard {
         let committed = self.store.committed_lsn();
         let answer = match self.store.present(key.token().0, key.routed()) {
             Some(hit) => match served(hit, &self.core, committed)? {
-                (Some(object), kept) if digest_only => FetchAnswer::Digest(digest_of(&object, kept)),
+                (Some(object), checksums) if digest_only => FetchAnswer::Digest(digest_of(&object, checksums)),
                 (Some(object), _) => FetchAnswer::Object(object),
                 (None, _) => FetchAnswer::Nothing,
             },
@@ -156,13 +156,13 @@ impl Shard {
 }
 
 /// Returns the digest of an object. The digest is cached for as long as the object stays in memory.
-fn digest_of(object: &EncodedObject, kept: Option<CachedChecksums<'_>>) -> u64 {
-    let known = kept.map_or(0, |kept| kept.digest.load(Ordering::Relaxed));
+fn digest_of(object: &EncodedObject, checksums: Option<CachedChecksums<'_>>) -> u64 {
+    let known = checksums.map_or(0, |checksums| checksums.digest.load(Ordering::Relaxed));
     if known != 0 {
         return known;
     }
     let digest = object.digest();
-    kept.into_iter().for_each(|kept| kept.digest.store(digest, Ordering::Relaxed));
+    checksums.into_iter().for_each(|checksums| checksums.digest.store(digest, Ordering::Relaxed));
     digest
 }
 
@@ -170,7 +170,7 @@ fn digest_of(object: &EncodedObject, kept: Option<CachedChecksums<'_>>) -> u64 {
 /// object is `None` if the key is known to be absent. The whole result is `None` on a memory miss, or if the object
 /// cannot be served unchanged.
 #[inline]
-fn present_copy<'a>(
+fn copy_in_memory<'a>(
     store: &'a mut ShardStore,
     core: &ShardCore,
     key: KeyRef<'_>,
@@ -179,10 +179,10 @@ fn present_copy<'a>(
     served(store.present(key.token().0, key.routed())?, core, committed)
 }
 
-/// The part of [`present_copy`] that follows the look-up. `committed` is the last durable record.
+/// The part of [`copy_in_memory`] that follows the look-up. `committed` is the last durable record.
 #[inline]
 fn served<'a>(
-    MemoryHit { found, kept }: MemoryHit<'a>,
+    MemoryHit { found, kept: checksums }: MemoryHit<'a>,
     core: &ShardCore,
     committed: Lsn,
 ) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
@@ -200,7 +200,7 @@ fn served<'a>(
                 object.purge_at().is_none() && object.expires_at().is_none(),
                 "invariant 5 of the fast read: a deleted or expiring object is served as stored"
             );
-            Some((Some(object), kept))
+            Some((Some(object), checksums))
         }
         ReadResult::Absent { is_doubtful: false } => Some((None, None)),
         ReadResult::Object { .. } | ReadResult::Absent { .. } | ReadResult::Lost | ReadResult::Unreadable => None,

@@ -122,8 +122,8 @@ impl BulkRequests {
         }
     }
 
-    /// Ends the pending bulk operation (an ingest, import or range drop), if there is one, and returns the event for the
-    /// protocol core. `is_whole` is false if the operation was not fully applied.
+    /// Ends the pending bulk operation (an ingest, import or range drop), if there is one, and returns the event for
+    /// the protocol core. `is_whole` is false if the operation was not fully applied.
     pub(crate) fn end_change(&mut self, is_whole: bool, store: &mut ShardStore) -> Option<Event> {
         let mut imported = Default::default();
         self.held = None;

@@ -124,9 +124,9 @@ impl RedisClient<'_> {
         }
         let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
         if fresh != 0 {
-            let kept = connection.incoming.len() - fresh;
-            input.push_backlog(&connection.incoming[kept..]);
-            connection.incoming.truncate(kept);
+            let earlier = connection.incoming.len() - fresh;
+            input.push_backlog(&connection.incoming[earlier..]);
+            connection.incoming.truncate(earlier);
             connection.buffered_since = self.now;
         }
         if (input.is_incomplete || connection.incoming.is_empty())

@@ -60,7 +60,7 @@ impl RedisClient<'_> {
             if has_room {
                 let call =
                     self.connections.register(Call::new((client, number), kind, (keyspace, token), bytes, self.now))?;
-                return self.connections.dispatch_kept(client, (call, 0), request, self.now);
+                return self.connections.dispatch_with_retry(client, (call, 0), request, self.now);
             }
             self.connections.answers.count(keyspace, kind, &busy());
             self.connections.count_unadmitted(client);

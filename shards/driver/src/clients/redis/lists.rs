@@ -120,10 +120,10 @@ impl Listing {
         if self.list.reply == ListReply::Page && !next.is_end() {
             // Round the cursor down to a value that survives a client's conversion to floating point. Keys beyond the
             // rounded cursor are left for the next page.
-            let kept = KeyCursor::from_number(next.number() / CURSOR_STEP * CURSOR_STEP).unwrap_or(next);
-            if self.query.cursor < kept {
-                keys.retain(|key| key.token() < kept.token());
-                next = kept;
+            let rounded = KeyCursor::from_number(next.number() / CURSOR_STEP * CURSOR_STEP).unwrap_or(next);
+            if self.query.cursor < rounded {
+                keys.retain(|key| key.token() < rounded.token());
+                next = rounded;
             }
         }
         let wanted = keys.iter().filter(|key| self.list.has(key.key()));

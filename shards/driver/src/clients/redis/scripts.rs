@@ -154,7 +154,7 @@ impl RedisClient<'_> {
         let call = self.call_for(core::slice::from_ref(&request))?;
         let call = self.connections.register(call)?;
         // Use the script's start time as the arrival time, so that all its requests share one timeout.
-        self.connections.dispatch_kept(self.state.client, (call, 0), request, begun)
+        self.connections.dispatch_with_retry(self.state.client, (call, 0), request, begun)
     }
 
     /// Asks the interpreter to run the script with `before` as the content of its key.

@@ -186,15 +186,15 @@ impl World {
     fn go_on(&mut self) {
         while let Some(client) = self.clients.next_listed(self.now.instant) {
             if self.clients.next(client) == Next::Turn {
-                let present = core::mem::replace(&mut self.client, client);
+                let current = core::mem::replace(&mut self.client, client);
                 self.turns();
-                self.client = present;
+                self.client = current;
             }
         }
         while let Some(client) = self.clients.next_postponed(self.now.instant, &self.copies) {
-            let present = core::mem::replace(&mut self.client, client);
+            let current = core::mem::replace(&mut self.client, client);
             self.process();
-            self.client = present;
+            self.client = current;
         }
     }
 
@@ -331,7 +331,7 @@ fn one_copy_of_a_register_is_enough_for_clients_that_ask_for_it() {
         assert_eq!((world.begun.len(), world.read().as_str()), (0, "$1 1"));
         world.send("GET far\nWATCH other\n");
         let asked = world.begun.iter().map(|asked| asked.request.options().takes_any_copy);
-        assert_eq!(asked.collect::<Vec<_>>(), [true, false], "WATCH needs the present version");
+        assert_eq!(asked.collect::<Vec<_>>(), [true, false], "WATCH needs the current version");
         assert_eq!(world.finish(), "$-1 +OK");
     }
 }

@@ -83,7 +83,7 @@ impl SlowRequests {
     }
 
     pub(in crate::clients) fn note(&mut self, request: SlowRequest) {
-        let index = self.slowest.partition_point(|kept| request.took <= kept.took);
+        let index = self.slowest.partition_point(|known| request.took <= known.took);
         if self.slowest.len() == SLOW_REQUESTS_KEPT {
             self.slowest.pop();
         }

@@ -12,20 +12,20 @@ const READ: &str = "EVAL \"return redis.call('GET', KEYS[1])\" 1 a\n";
 
 /// Further clients that have sent a script each.
 fn crowd(world: &mut World, script: &str, count: usize) -> Vec<Ticket> {
-    let present = world.client;
+    let current = world.client;
     let mut clients = Vec::new();
     for _ in 0..count {
         clients.push(world.connect());
         world.send(script);
     }
-    world.client = present;
+    world.client = current;
     clients
 }
 
 fn read_of(world: &mut World, client: Ticket) -> String {
-    let present = core::mem::replace(&mut world.client, client);
+    let current = core::mem::replace(&mut world.client, client);
     let replies = world.read();
-    world.client = present;
+    world.client = current;
     replies
 }
 
