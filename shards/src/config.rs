@@ -74,7 +74,7 @@ pub struct NodeConfig {
     pub store_cache_bytes: usize,
     /// Memory for the sorted store's in-memory indexes (filters, fence pointers and directories), in bytes per shard.
     pub filter_bytes: usize,
-    /// The storage engine for the catalogue (the index of key names).
+    /// The storage engine for the catalogue.
     pub engine: Engine,
     /// Bytes to keep free on each shard's file system, capped at an eighth of its size. With less free space, only
     /// deletes are accepted.

@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::TokenRange;
 use rondo_shards::{Node, ShardJob};
 use rondo_storage::StoreJob;
 use rondo_storage::sorted_store::{PageLimits, ScanPage};
@@ -127,8 +128,9 @@ impl Search {
         for (shard, first) in (0..).zip(next).filter_map(|(shard, first)| Some((shard, first?))) {
             let (sender, limits) =
                 (sender.clone(), PageLimits { entries_max: SEARCH_PAGE_KEYS, bytes_max: SEARCH_PAGE_BYTES });
-            let job =
-                StoreJob::new(move |store| drop(sender.send((shard, store.scan(first, u128::MAX, limits, false)))));
+            let job = StoreJob::new(move |store| {
+                drop(sender.send((shard, store.scan(TokenRange::new(first, u128::MAX), limits, false))))
+            });
             lifecycle.with_node(|node| node.run_on_store(ShardIndex(shard), job));
         }
         drop(sender);

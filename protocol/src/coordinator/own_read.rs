@@ -29,7 +29,7 @@
 //! 6. A get reads a register here only if it accepts any copy. All other gets of registers stay linearizable (checkers
 //!    `versions` and `linearizable`).
 //!
-//! The comparison with a `Plan` also asserts 4 and 6 for gets. The driver's `present_copy` asserts 3 and 5.
+//! The comparison with a `Plan` also asserts 4 and 6 for gets. The driver's `copy_in_memory` asserts 3 and 5.
 
 use super::plan::{Access, Plan, deadline, level, wants_majority};
 use crate::access::{GuardedAction, Principal};

@@ -13,6 +13,7 @@ use crate::record::Lsn;
 use crate::sorted_store::{Accept, FlushTask, SortedStore, SortedStoreError};
 use bytes::Bytes;
 use core::fmt;
+use rondo_protocol::ring::TokenRange;
 use std::sync::Arc;
 
 /// A request to read stored records for a bulk transfer to another replica. It returns one page of records, from the
@@ -21,8 +22,8 @@ use std::sync::Arc;
 pub struct RangeExport {
     /// Identifies the request for the caller; returned unchanged with the page.
     pub tag: u64,
-    /// The first and last token of the range to export.
-    pub range: (u128, u128),
+    /// The tokens to export.
+    pub range: TokenRange,
     /// The page size limit: the export stops after reading this many bytes.
     pub bytes_max: usize,
     /// The key prefixes to export. They are matched against routed keys, that is, keys prefixed with their keyspace.
@@ -50,7 +51,7 @@ pub enum BulkChange {
     Import { chunks: Vec<Bytes>, accept: Accept },
     /// Removes all keys in `ranges`. Fails if the store has a record with a log sequence number above `upto`, because
     /// that record may be the only copy of a write.
-    Drop { ranges: Vec<(u128, u128)>, upto: Lsn },
+    Drop { ranges: Vec<TokenRange>, upto: Lsn },
 }
 
 impl RangeExport {
@@ -63,7 +64,7 @@ impl RangeExport {
                 self.replaced.binary_search(&token).is_ok() && !is_planted(StorageBug::ReplacedIsExported);
             !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
         };
-        let page = store.export(self.range.0, self.range.1, self.bytes_max, &keep);
+        let page = store.export(self.range, self.bytes_max, &keep);
         let page =
             page.inspect_err(|error| tracing::warn!(%error, "cannot read the records to be sent to another replica"));
         let (records, next) = page.unwrap_or_default();

@@ -64,7 +64,7 @@ pub const COLD_RESTARTS_MAX: u8 = 2;
 /// The maximum size, in bytes, of the summary (key index) of a run file that a merge or a backup writes. It is limited
 /// because the summary is held in memory.
 pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
-/// The maximum size of one sorted file in a backup, in bytes.
+/// The maximum size of one run in a backup, in bytes.
 pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 /// The read-ahead size for each input file of a merge, a backup or a scrub, in bytes.
 pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
@@ -103,11 +103,11 @@ pub const SLOW_OPERATION_MARGIN: Duration = Duration::from_millis(2);
 pub const QUICKEST_OPERATIONS: u32 = 4096;
 /// Bytes that a scan reads ahead in each run.
 pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
-/// The number of bytes that a scan first reads from the key index of a sorted file. This is roughly enough for one page
-/// of scan results.
+/// The number of bytes that a scan first reads from the key index of a run. This is roughly enough for one page of scan
+/// results.
 pub const SCAN_FIRST_SUMMARY_BYTES: usize = 32 << 10;
-/// The number of bytes that a scan first reads from the records of a sorted file, if its token range has that many. It
-/// takes hardly longer than one page, and usually covers a virtual node in a run that a checkpoint wrote.
+/// The number of bytes that a scan first reads from the records of a run, if its token range has that many. It takes
+/// hardly longer than one page, and usually covers a virtual node in a run that a checkpoint wrote.
 pub const SCAN_FIRST_RECORD_BYTES: usize = 32 << 10;
 /// The number of paginated scans whose read-ahead buffers are kept from one page to the next.
 pub const SCANS_REMEMBERED: usize = 8;
@@ -117,7 +117,7 @@ pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
 /// other reads by about a millisecond.
 pub const SCAN_ENTRIES_MAX: usize = 512;
 /// The cost of each token range in a scan, expressed in keys and charged against the page's key limit. Seeking to the
-/// start of a range in a dozen sorted files takes about as long as reading this many keys.
+/// start of a range in a dozen runs takes about as long as reading this many keys.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
 /// The cost of skipping 16 old entries in a scan of recent writes, expressed as the number of keys that can be listed
 /// in the same time. The unit is 16 because a scan counts 16 skipped entries as one towards its page limit.
@@ -177,8 +177,8 @@ pub const RESERVE_BYTES: u64 = 16 * 1024 * 1024;
 /// The maximum number of backups in a chain (a full backup and its incremental backups). Reading a chain keeps one
 /// block of each backup in memory.
 pub const BACKUP_CHAIN_MAX: usize = 128;
-/// The maximum size of one sorted file of a backup in object storage, in bytes. An interrupted backup loses at most
-/// this much progress per shard.
+/// The maximum size of one run of a backup in object storage, in bytes. An interrupted backup loses at most this much
+/// progress per shard.
 pub const BUCKET_RUN_BYTES_MAX: u64 = 256 << 20;
 /// The part size of multipart uploads, in bytes, which is the minimum that S3 accepts. Each shard keeps two parts in
 /// memory.
@@ -249,8 +249,7 @@ pub const CATALOGUE_VALUE_BYTES_MAX: usize = 5 << 20;
 /// keyspace's key count include recent writes.
 pub const RECENT_KEYS_STEP: usize = 2048;
 /// The maximum number of memtable keys sampled per keyspace, so that key counts can include recent writes. Each sampled
-/// key costs a lookup of a few microseconds in the index of key names. `RECENT_KEYS_MAX` limits the total over all
-/// keyspaces.
+/// key costs a lookup of a few microseconds in the catalogue. `RECENT_KEYS_MAX` limits the total over all keyspaces.
 pub const RECENT_KEYSPACE_KEYS_MAX: usize = 4096;
 pub const RECENT_KEYS_MAX: usize = 2 * RECENT_KEYSPACE_KEYS_MAX;
 
@@ -294,8 +293,8 @@ pub struct RunLimits {
     pub piece_bytes: u64,
     /// The number of runs of similar size that triggers a merge.
     pub runs_merged: usize,
-    /// The size, in bytes, of one block (*stretch*) of a sorted file's full key index. If the file has no sparse index,
-    /// a key lookup reads one such block.
+    /// The size, in bytes, of one block (*stretch*) of a run's full key index. If the file has no sparse index, a key
+    /// lookup reads one such block.
     pub stretch_bytes: usize,
     pub dictionaries: DictionaryLimits,
 }
@@ -338,8 +337,8 @@ pub const RUN_DICTIONARIES_MAX: usize = 2 * STORE_DICTIONARIES_MAX;
 pub const DICTIONARY_TABLE_BYTES_MAX: usize = 2 << 20;
 
 impl RunLimits {
-    /// Returns the size, in bytes, below which compaction treats all sorted files as equally large, because merging
-    /// them is very cheap.
+    /// Returns the size, in bytes, below which compaction treats all runs as equally large, because merging them is
+    /// very cheap.
     pub(crate) fn small_run_bytes(&self) -> u64 {
         (self.piece_bytes / 512).max(1)
     }

@@ -55,8 +55,8 @@ pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore
         .map_err(StorageError::io("open", &path.display().to_string()))
 }
 
-/// Creates a shard from a directory that already contains sorted files. Durably writes the shard's manifest and
-/// `wounds`, its list of ranges with lost data.
+/// Creates a shard from a directory that already contains runs. Durably writes the shard's manifest and `wounds`, its
+/// list of ranges with lost data.
 pub(crate) fn found_shard(
     path: &Path,
     keyring: &Keyring,

@@ -47,8 +47,7 @@ pub enum StorageBug {
     OutdatedCatalogueCounts,
     /// Planted bug: a disk read that overlaps a checkpoint is trusted and cached, although its result may be outdated.
     StaleReadCached,
-    /// Planted bug: while searching a sorted file for a key, a get does not verify the checksums of the records that it
-    /// skips.
+    /// Planted bug: while searching a run for a key, a get does not verify the checksums of the records that it skips.
     PassedRecordUnchecked,
     /// Planted bug: one output file of a compaction claims the compaction's whole token range. It thereby hides the
     /// input records that are not copied yet.

@@ -2,8 +2,8 @@
 //! tombstone.
 //!
 //! Compaction drops an object once the store's purge *horizon*, an advancing cutoff time, reaches the object's purge
-//! time. Purge times are stored in the checksummed key index of each sorted file. Every program that writes or rebuilds
-//! such an index must therefore compute the same purge time for an object.
+//! time. Purge times are stored in the checksummed key index of each run. Every program that writes or rebuilds such an
+//! index must therefore compute the same purge time for an object.
 
 /// The purge time of an encoded object; 0 means never.
 pub(crate) fn purge_at(object: &[u8]) -> u64 {

@@ -35,6 +35,7 @@ use bytes::Bytes;
 use checkpoint::Frozen;
 pub use prefetch::{FETCHED_TOGETHER_MAX, Purpose};
 pub use reads::{MemoryHit, ReadResult};
+use rondo_protocol::ring::TokenRange;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ pub struct ShardStore {
     ingest_table: Option<(Arc<FrozenMemtable>, KeyFilter)>,
     /// The token ranges into which a bulk import is writing records. Only the store thread can tell which keys exist in
     /// these ranges.
-    importing: Vec<(u128, u128)>,
+    importing: Vec<TokenRange>,
     wounds: Wounds,
     /// Checks that an object is well-formed. See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
@@ -238,7 +239,7 @@ impl ShardStore {
         // Add the keys to a temporary Bloom filter. The sorted store may receive them at any moment, so lookups must
         // not treat them as absent.
         let mut filter = FilterBuilder::default();
-        table.table.entries_in(&[(0, u128::MAX)]).for_each(|entry| filter.add(entry.token));
+        table.table.entries_in(&[TokenRange::ALL]).for_each(|entry| filter.add(entry.token));
         self.ingest_table = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
         table
     }
@@ -248,7 +249,7 @@ impl ShardStore {
     pub fn ingested(&mut self) {
         let ingest_table = self.ingest_table.take();
         let entries =
-            ingest_table.iter().flat_map(|(ingest_table, _)| ingest_table.table.entries_in(&[(0, u128::MAX)]));
+            ingest_table.iter().flat_map(|(ingest_table, _)| ingest_table.table.entries_in(&[TokenRange::ALL]));
         entries.for_each(|entry| self.cache.remove(&entry.key()));
     }
 

@@ -12,6 +12,7 @@ use crate::manifest::Manifest;
 use crate::mirrored_file::{Choice, MirroredFile};
 use crate::record::{Lsn, LsnNumber};
 use core::fmt;
+use rondo_protocol::ring::TokenRange;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -95,14 +96,9 @@ pub struct Wound {
 }
 
 impl Wound {
-    /// Creates a wound for unreadable data of the sorted store in the token range `from..=to`.
-    pub(crate) fn of_store(
-        (from, to): (u128, u128),
-        upto: Lsn,
-        keys: Option<u64>,
-        what: &str,
-        found_at_unix: u64,
-    ) -> Wound {
+    /// Creates a wound for unreadable data of the sorted store in `tokens`.
+    pub(crate) fn of_store(tokens: TokenRange, upto: Lsn, keys: Option<u64>, what: &str, found_at_unix: u64) -> Wound {
+        let (from, to) = (tokens.first.0, tokens.last.0);
         Wound { from, to, upto, keys, cause: WoundCause::StoreRot, what: what.to_owned(), found_at_unix }
     }
 
@@ -110,8 +106,12 @@ impl Wound {
     /// replicas.
     pub fn of_new_directory(found_at_unix: u64) -> Wound {
         let what = "the data directory is new and does not have the data of the other replicas yet";
-        let lost = Wound::of_store((0, u128::MAX), Lsn(0), None, what, found_at_unix);
+        let lost = Wound::of_store(TokenRange::ALL, Lsn(0), None, what, found_at_unix);
         Wound { cause: WoundCause::NewDirectory, ..lost }
+    }
+
+    pub(crate) fn tokens(&self) -> TokenRange {
+        TokenRange::new(self.from, self.to)
     }
 
     fn merge(&mut self, other: Wound) {

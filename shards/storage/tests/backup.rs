@@ -4,6 +4,7 @@ use crate::keyring;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use proptest::prelude::*;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::backup::{
     BackupCoverage, BackupError, BackupManifest, Bucket, Chain, CoverKeyspace, CoverMember, ListedFile, Losses, Medium,
     MultipartUpload, Repository, ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
@@ -490,7 +491,7 @@ fn contents_of(directory: &NodeDir, engine: Engine) -> BTreeMap<(u128, Vec<u8>),
         assert_eq!(open.recovered.store.hlc_bound(), 44);
         assert!(wounds.iter().any(|wound| wound.cause == WoundCause::NewDirectory), "it lacks what came later");
         let limits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
-        let page = open.sorted.scan(0, u128::MAX, limits, true).expect("sound");
+        let page = open.sorted.scan(TokenRange::ALL, limits, true).expect("sound");
         let live = page.entries.into_iter().filter(|entry| !wounds.doubt(entry.token, entry.lsn));
         found.extend(live.filter_map(|entry| Some(((entry.token, entry.routed.to_vec()), entry.object?.to_vec()))));
     }

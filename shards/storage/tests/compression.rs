@@ -1,6 +1,7 @@
 //! Compressed runs: they are smaller, follow their setting, and survive power cuts and damage like plain ones.
 
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     DictionaryLimits, Lsn, PageLimits, RunLimits, RunStore, SortedEntry, SortedStore, write_checkpoint,
@@ -68,7 +69,7 @@ fn write(store: &mut Store, model: &mut Model, shape: u8, keys: impl IntoIterato
 /// Returns the number of keys that the store reports as damaged. Panics if a get or a scan returns a wrong object.
 #[track_caller]
 fn damaged(store: &Store, model: &Model) -> usize {
-    let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
+    let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     for entry in page.expect("scanned").entries {
         assert_eq!(entry.object.as_ref(), model.get(&((entry.token >> 120) as u64)));
     }
@@ -132,7 +133,7 @@ fn outlives_its_keyspace() -> bool {
     let mut store = open(&disk, Some(5));
     write(&mut store, &mut model, 1, 0..KEYS);
     assert!(is_on_disk(&disk, 1));
-    store.drop_ranges(&[(0, u128::MAX)])().expect("dropped");
+    store.drop_ranges(&[TokenRange::ALL])().expect("dropped");
     set(&mut store, Some(9));
     write(&mut store, &mut model, 2, 0..KEYS);
     store.compact().expect("merged");

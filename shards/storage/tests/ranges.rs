@@ -5,6 +5,7 @@ use crate::support::life::power_cuts;
 use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::testing::{BackupChain, table_of};
 use rondo_storage::{
     Compacted, DictionaryLimits, Lsn, MemorySortedStore, PageLimits, RunLimits, RunStore, SortedEntry, SortedStore,
@@ -26,8 +27,8 @@ fn token(key: u64) -> u128 {
     u128::from(key) << 120 | u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15))
 }
 
-fn tokens(keys: &Range<u64>) -> (u128, u128) {
-    (u128::from(keys.start) << 120, (u128::from(keys.end - 1) << 120) + ((1 << 120) - 1))
+fn tokens(keys: &Range<u64>) -> TokenRange {
+    TokenRange::new(u128::from(keys.start) << 120, (u128::from(keys.end - 1) << 120) + ((1 << 120) - 1))
 }
 
 fn write(store: &mut dyn SortedStore, objects: &BTreeMap<u64, Option<Bytes>>) {
@@ -80,7 +81,7 @@ impl World {
         let (mut source, objects) = (MemorySortedStore::new(), self.objects(keys.clone()));
         write(&mut source, &objects);
         let absent: Vec<u64> = keys.filter(|key| self.store.get(token(*key), ROUTED) == Ok(None)).collect();
-        let (records, _) = source.export(0, u128::MAX, usize::MAX, &|_, _| true).expect("readable");
+        let (records, _) = source.export(TokenRange::ALL, usize::MAX, &|_, _| true).expect("readable");
         self.store.import(vec![records], Box::new(|_, _, _| true))().expect("imported");
         self.model.extend(absent.into_iter().filter_map(|key| Some((key, objects[&key].clone()?))));
     }
@@ -252,7 +253,7 @@ fn an_import_is_written_once_and_one_with_a_damaged_record_not_at_all() {
     (0..8).for_each(|part| world.import(part * 32..(part + 1) * 32));
     assert_eq!((world.store.compact_step().expect("merged"), world.store.sizes().runs_per_key), (Compacted::Idle, 1));
     assert!(content(&world.store) == world.model && world.model.len() == KEYS as usize);
-    let (records, next) = world.store.export(0, u128::MAX, 10_000, &|token, _| token >> 120 != 1).expect("readable");
+    let (records, next) = world.store.export(TokenRange::ALL, 10_000, &|token, _| token >> 120 != 1).expect("readable");
     let mut other = World::new();
     let mut damaged = records.to_vec();
     damaged[records.len() - 1] ^= 1;
@@ -270,7 +271,7 @@ fn a_scan_of_new_records_reads_no_older_run() {
     world.put([3, 200]);
     older.iter().for_each(|run| world.disk.fail_reads(run, 0..100));
     let limits = PageLimits { entries_max: 100, bytes_max: 1 << 20 };
-    let page = world.store.scan_since(0, u128::MAX, limits, true, since).expect("readable");
+    let page = world.store.scan_since(TokenRange::ALL, limits, true, since).expect("readable");
     assert_eq!(page.entries.iter().map(|entry| entry.token).collect::<Vec<_>>(), [token(3), token(200)]);
     assert!(page.gaps.is_empty() && page.unreadable.is_empty());
 }
@@ -279,9 +280,8 @@ fn a_scan_of_new_records_reads_no_older_run() {
 fn an_export_reads_its_range_in_few_reads_and_little_beyond_it() {
     let mut world = World::new();
     world.put(0..KEYS);
-    let (first, last) = tokens(&(100..130));
     world.disk.take_reads();
-    let (records, next) = world.store.export(first, last, usize::MAX, &|_, _| true).expect("readable");
+    let (records, next) = world.store.export(tokens(&(100..130)), usize::MAX, &|_, _| true).expect("readable");
     let (reads, bytes) = world.disk.take_reads();
     assert_eq!(next, None);
     // The summary is a tenth of the records, and an encrypted file is read in whole pages.

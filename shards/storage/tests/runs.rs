@@ -2,6 +2,7 @@
 //! and results do not depend on filters or fences.
 
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Disk, DiskFile, Engine, Lsn, PageLimits, RunStore, SortedEntry, SortedStore, StdDisk, run_ready, write_checkpoint,
@@ -56,7 +57,7 @@ fn damaged(store: &dyn SortedStore, model: &Model) -> Result<usize, String> {
             Err(_) => damaged += 1,
         }
     }
-    let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
+    let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     let page = page.map_err(|error| error.to_string())?;
     let readable = page.entries.iter().all(|entry| model.get(&((entry.token >> 120) as u64)) == Some(&entry.lsn.0));
     let is_same =
@@ -290,7 +291,7 @@ fn a_run_that_is_gone_is_told_until_it_is_noted() {
 /// The existing keys, each with its purge time.
 fn scan(store: &dyn SortedStore) -> Vec<(u64, u64)> {
     let all = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
-    let page = store.scan(0, u128::MAX, all, false).expect("readable");
+    let page = store.scan(TokenRange::ALL, all, false).expect("readable");
     let held = page.entries.iter().filter(|entry| entry.digest.is_some());
     held.map(|entry| ((entry.token >> 120) as u64, entry.purge_at)).collect()
 }
@@ -369,7 +370,9 @@ fn a_scan_of_a_few_keys_does_not_read_every_run_again() {
         disk.take_reads();
         for first in (0..).step_by(step).take(100) {
             let limits = PageLimits { entries_max: 512, bytes_max: usize::MAX };
-            let page = store.scan_since(token(first), token(first + keys - 1), limits, true, Lsn(0)).expect("read");
+            let page = store
+                .scan_since(TokenRange::new(token(first), token(first + keys - 1)), limits, true, Lsn(0))
+                .expect("read");
             assert_eq!(page.entries.len() as u64, keys);
         }
         disk.take_reads().0 as f64 / 100.0
@@ -398,7 +401,7 @@ fn replaced_run(keep: impl Fn(&Path, &fs::File)) -> (u64, u64) {
     std::os::unix::fs::FileExt::read_exact_at(&file, &mut end, length - 64).expect("read");
     assert_ne!(end, [0; 64], "the footer is at the end, not preallocated space");
     keep(&path, &file);
-    store.drop_ranges(&[(0, u128::MAX)])().expect("dropped");
+    store.drop_ranges(&[TokenRange::ALL])().expect("dropped");
     store.settle();
     assert!(!path.exists());
     let free = StdDisk::open(&directory, &keyring()).expect("a disk").space().map_or(0, |space| space.free_bytes);

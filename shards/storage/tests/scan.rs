@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     ColdRead, LogRecord, Lsn, MemorySortedStore, ReadResult, Scan, Scanned, ShardStore, SortedEntry, StoreAnswer,
@@ -101,7 +102,7 @@ impl Shard {
                     tag: 7,
                     since: None,
                     keyspace: None,
-                    ranges: vec![(from, to), (to + 15, to + 40)],
+                    ranges: vec![TokenRange::new(from, to), TokenRange::new(to + 15, to + 40)],
                     whole,
                     bytes_max,
                     entries_max,
@@ -169,7 +170,7 @@ impl Shard {
 
     fn check(&self, page: &Scanned) {
         let Scan { ranges, whole, .. } = &page.scan;
-        let is_wanted = |token: u128| ranges.iter().any(|&(from, to)| from <= token && token <= to);
+        let is_wanted = |token: u128| ranges.iter().any(|range| range.contains(Token(token)));
         let is_covered = |token: u128| is_wanted(token) && page.upto.is_none_or(|upto| token <= upto);
         let expected: Vec<_> = self.model.iter().filter(|((token, _), _)| is_covered(*token)).collect();
         let found: Vec<_> = page.entries.iter().map(|entry| ((entry.token, entry.routed[0]), entry.digest)).collect();
@@ -178,7 +179,7 @@ impl Shard {
             assert_eq!(entry.object.as_ref(), whole.then_some(object));
         }
         assert!(page.wounds.is_empty() && page.unreadable.is_empty());
-        assert!(page.upto.is_none_or(|upto| ranges[0].0 <= upto), "each page brings the end nearer: {page:?}");
+        assert!(page.upto.is_none_or(|upto| ranges[0].first.0 <= upto), "each page brings the end nearer: {page:?}");
     }
 }
 
@@ -210,7 +211,7 @@ fn pages(worker: &mut StoreWorker, mut first: u128, entries_max: usize) -> Vec<S
             tag: 1,
             since: None,
             keyspace: None,
-            ranges: vec![(first, u128::MAX)],
+            ranges: vec![TokenRange::new(first, u128::MAX)],
             whole: false,
             bytes_max: 1 << 20,
             entries_max,

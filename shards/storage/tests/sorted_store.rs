@@ -1,6 +1,7 @@
 //! The contract of `SortedStore`, checked for every implementation.
 
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::table_of;
 use rondo_storage::{Lsn, MemorySortedStore, PageLimits, SortedEntry, SortedStore, write_checkpoint};
@@ -78,7 +79,7 @@ fn a_scan_goes_in_ring_order_page_by_page_and_stops_at_its_last_token() {
         }
         let (mut from, mut seen) = (3, Vec::new());
         loop {
-            let page = store.scan(from, 9, PAGE_OF_TWO, true).expect("scanned");
+            let page = store.scan(TokenRange::new(from, 9), PAGE_OF_TWO, true).expect("scanned");
             assert!(page.entries.len() == 2 && page.unreadable.is_empty() && page.gaps.is_empty());
             seen.extend(
                 page.entries
@@ -91,10 +92,11 @@ fn a_scan_goes_in_ring_order_page_by_page_and_stops_at_its_last_token() {
         let expected = [3, 4, 9].map(|token| [(token, b'x', 16), (token, b'y', 9000)]).concat();
         assert_eq!(seen, expected);
         assert_eq!(all_entries(store).len(), 10, "nothing but what was put, whatever the store notes for itself");
-        let three = store.scan(0, u128::MAX, PageLimits { entries_max: 3, bytes_max: 1 << 20 }, true).expect("scanned");
+        let three =
+            store.scan(TokenRange::ALL, PageLimits { entries_max: 3, bytes_max: 1 << 20 }, true).expect("scanned");
         assert_eq!((three.entries.len(), three.next), (4, Some(4)), "no page ends between two keys of one token");
         let limits = PageLimits { entries_max: 100, bytes_max: 1 << 20 };
-        let digests = store.scan(0, u128::MAX, limits, false).expect("scanned").entries;
+        let digests = store.scan(TokenRange::ALL, limits, false).expect("scanned").entries;
         let without_objects = all_entries(store).into_iter().map(|entry| {
             assert_eq!(entry.digest, entry.object.as_deref().map(xxh3_64));
             ScanEntry { object: None, ..entry }

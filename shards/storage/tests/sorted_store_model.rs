@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::sorted_store::{split_stored_key, stored_key};
 use rondo_storage::testing::table_of;
 use rondo_storage::{Engine, Lsn, PageLimits, SortedEntry, SortedStore, write_checkpoint};
@@ -124,7 +125,7 @@ impl World {
         // A removed key may be absent, or have an entry without an object.
         let mut expected = expected.filter(|(_, (_, object))| object.is_some());
         loop {
-            let page = self.store.scan(at, token_last, limits, true).expect("scanned");
+            let page = self.store.scan(TokenRange::new(at, token_last), limits, true).expect("scanned");
             assert!(page.unreadable.is_empty() && page.gaps.is_empty());
             for entry in page.entries.iter().filter(|entry| entry.object.is_some()) {
                 let (expected_key, (lsn, object)) = expected.next().expect("no more than was put");

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use core::time::Duration;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::bulk::{BulkChange, RangeExport};
 use rondo_storage::limits::{CHECKPOINT_AGAIN_MAX, COLD_BYTES_WANTED};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
@@ -41,8 +42,8 @@ impl SortedStore for Moody {
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.inner.get(token, routed)
     }
-    fn scan(&self, from: u128, to: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        self.inner.scan(from, to, limits, whole)
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        self.inner.scan(tokens, limits, whole)
     }
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         if self.fails.load(Ordering::SeqCst) {
@@ -55,27 +56,25 @@ impl SortedStore for Moody {
     }
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        self.inner.scan_since(first, last, limits, whole, since)
+        self.inner.scan_since(tokens, limits, whole, since)
     }
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.inner.export(first, last, bytes_max, keep)
+        self.inner.export(tokens, bytes_max, keep)
     }
     fn import(&mut self, chunks: Vec<Bytes>, accept: rondo_storage::Accept) -> FlushTask {
         self.inner.import(chunks, accept)
     }
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.inner.drop_ranges(ranges)
     }
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
@@ -167,7 +166,7 @@ fn a_range_is_not_dropped_after_a_checkpoint_with_later_records() {
     play.worker.ask(StoreRequest::Checkpoint(frozen(3)));
     assert!(matches!(play.next(), StoreAnswer::Applied(_)));
     for (upto, is_dropped) in [(Lsn(2), false), (Lsn(3), true)] {
-        play.worker.ask(StoreRequest::Ingest(BulkChange::Drop { ranges: vec![(2, 9)], upto }));
+        play.worker.ask(StoreRequest::Ingest(BulkChange::Drop { ranges: vec![TokenRange::new(2, 9)], upto }));
         assert!(matches!(play.next(), StoreAnswer::Ingested { is_whole } if is_whole == is_dropped));
         assert_eq!([1, 3].map(|token| matches!(play.read(token), Ok(Some(_)))), [true, !is_dropped]);
     }
@@ -180,8 +179,13 @@ fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
     source.worker.ask(StoreRequest::Checkpoint(frozen(3)));
     assert!(matches!(source.next(), StoreAnswer::Applied(_)));
     for (prefix, expected) in [(b"x", [false; 3]), (b"k", [true, false, true])] {
-        let export =
-            RangeExport { tag: 1, range: (0, 9), bytes_max: 1000, prefixes: vec![prefix.into()], replaced: vec![2] };
+        let export = RangeExport {
+            tag: 1,
+            range: TokenRange::new(0, 9),
+            bytes_max: 1000,
+            prefixes: vec![prefix.into()],
+            replaced: vec![2],
+        };
         source.worker.ask(StoreRequest::Export(export));
         let StoreAnswer::Exported(page) = source.next() else { panic!("no page") };
         let import = BulkChange::Import { chunks: vec![page.records], accept: Box::new(|_, _, _| true) };
@@ -201,10 +205,10 @@ fn the_cache_forgets_absences_after_an_import_and_objects_after_a_drop() {
     }
     let cached =
         |store: &mut ShardStore| [near, near + 1, far, far + 1].map(|token| store.in_memory(token, b"k").is_some());
-    store.begin_import(vec![(0, 9)]);
+    store.begin_import(vec![TokenRange::new(0, 9)]);
     store.imported();
     assert_eq!(cached(&mut store), [false, true, true, true]);
-    store.dropped(&[(far, u128::MAX)]);
+    store.dropped(&[TokenRange::new(far, u128::MAX)]);
     assert_eq!(cached(&mut store), [false, true, false, false]);
 }
 
@@ -287,7 +291,7 @@ fn scan() -> StoreRequest {
         tag: 3,
         since: None,
         keyspace: None,
-        ranges: vec![(0, 99)],
+        ranges: vec![TokenRange::new(0, 99)],
         whole: false,
         bytes_max: 1000,
         entries_max: 1000,

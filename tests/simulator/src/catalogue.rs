@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rondo_protocol::ring::KeyRef;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::catalogue::{CataloguedStore, MemoryHome};
 use rondo_storage::limits::CatalogueLimits;
 use rondo_storage::sorted_store::ScanPage;
@@ -34,7 +35,7 @@ pub fn crash(home: &MemoryHome, random: &mut Random) {
 /// log (they are listed from the memtable) and keys that `horizon` purges.
 pub fn find_unlisted(store: &dyn SortedStore, horizon: u64) -> Option<String> {
     let (catalogue, upto) = (store.catalogue()?, store.durable_upto().ok()?);
-    let stored = store.scan(0, u128::MAX, ALL, false).ok()?.entries;
+    let stored = store.scan(TokenRange::ALL, ALL, false).ok()?.entries;
     let is_owed =
         |entry: &&ScanEntry| entry.digest.is_some() && entry.lsn <= upto && !(1..=horizon).contains(&entry.purge_at);
     let mut pages = BTreeMap::new();
@@ -42,7 +43,7 @@ pub fn find_unlisted(store: &dyn SortedStore, horizon: u64) -> Option<String> {
         let keyspace = KeyRef::from_routed(&entry.routed)?.keyspace();
         let covers = |page: &ScanPage| page.next.is_none_or(|next| entry.token < next);
         if !pages.get(keyspace).is_some_and(covers) {
-            pages.insert(keyspace, catalogue.list(keyspace, entry.token, u128::MAX, ALL)?);
+            pages.insert(keyspace, catalogue.list(keyspace, TokenRange::new(entry.token, u128::MAX), ALL)?);
         }
         let is_listed =
             pages[keyspace].entries.iter().any(|name| name.routed == entry.routed && name.purge_at == entry.purge_at);

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rondo_protocol::probe;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::{BackupChain, locate};
 use rondo_storage::{
@@ -184,27 +185,25 @@ impl SortedStore for SharedStore {
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.state().runs.get(token, routed)
     }
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        self.state().runs.scan(first, last, limits, whole)
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        self.state().runs.scan(tokens, limits, whole)
     }
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        self.state().runs.scan_since(first, last, limits, whole, since)
+        self.state().runs.scan_since(tokens, limits, whole, since)
     }
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.state().runs.export(first, last, probe::small(bytes_max), keep)
+        self.state().runs.export(tokens, probe::small(bytes_max), keep)
     }
     fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.task(1, |runs| runs.checkpoint(table))
@@ -215,7 +214,7 @@ impl SortedStore for SharedStore {
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.import(chunks, accept))
     }
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.drop_ranges(ranges))
     }
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {

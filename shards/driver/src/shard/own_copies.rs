@@ -127,7 +127,7 @@ impl Shard {
             return None;
         }
         let committed = self.store.committed_lsn();
-        let answer = match self.store.present(key.token().0, key.routed()) {
+        let answer = match self.store.in_memory_with_checksums(key.token().0, key.routed()) {
             Some(hit) => match served(hit, &self.core, committed)? {
                 (Some(object), checksums) if digest_only => FetchAnswer::Digest(digest_of(&object, checksums)),
                 (Some(object), _) => FetchAnswer::Object(object),
@@ -176,13 +176,13 @@ fn copy_in_memory<'a>(
     key: KeyRef<'_>,
 ) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
     let committed = store.committed_lsn();
-    served(store.present(key.token().0, key.routed())?, core, committed)
+    served(store.in_memory_with_checksums(key.token().0, key.routed())?, core, committed)
 }
 
 /// The part of [`copy_in_memory`] that follows the look-up. `committed` is the last durable record.
 #[inline]
 fn served<'a>(
-    MemoryHit { found, kept: checksums }: MemoryHit<'a>,
+    MemoryHit { found, checksums }: MemoryHit<'a>,
     core: &ShardCore,
     committed: Lsn,
 ) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {

@@ -34,7 +34,7 @@ pub(crate) struct BulkRequests {
 enum PendingChange {
     Ingest,
     Import { accepted: Arc<AcceptedRecords> },
-    Drop { ranges: Vec<(u128, u128)> },
+    Drop { ranges: Vec<TokenRange> },
 }
 
 /// The result of a bulk import: how many records passed validation, and their latest timestamp. The flush thread
@@ -55,10 +55,15 @@ impl BulkRequests {
         bytes_max: usize,
         store: &ShardStore,
     ) {
-        let range = bounds(tokens);
         let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
-        let (prefixes, replaced) = (keyspaces.iter().map(prefix).collect(), store.tokens_in_memory(range));
-        self.push(StoreRequest::Export(RangeExport { tag: ticket.to_u64(), range, bytes_max, prefixes, replaced }));
+        let (prefixes, replaced) = (keyspaces.iter().map(prefix).collect(), store.tokens_in_memory(tokens));
+        self.push(StoreRequest::Export(RangeExport {
+            tag: ticket.to_u64(),
+            range: tokens,
+            bytes_max,
+            prefixes,
+            replaced,
+        }));
     }
 
     /// Puts objects into the sorted store, bypassing the log. None of them is later than `time_max`.
@@ -81,7 +86,7 @@ impl BulkRequests {
         floor: &mut Floor,
     ) {
         let check = RecordCheck::new(&chunks, Arc::clone(view), now, time_max);
-        let (ranges, chunks) = chunks.into_iter().map(|chunk| (bounds(chunk.tokens), chunk.records)).unzip();
+        let (ranges, chunks) = chunks.into_iter().map(|chunk| (chunk.tokens, chunk.records)).unzip();
         let accepted = Arc::new(AcceptedRecords::default());
         let counted = Arc::clone(&accepted);
         let accept = Box::new(move |token, routed: &[u8], object: &bytes::Bytes| {
@@ -101,7 +106,6 @@ impl BulkRequests {
     }
 
     pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
-        let ranges: Vec<_> = ranges.into_iter().map(bounds).collect();
         self.push(StoreRequest::Ingest(BulkChange::Drop { ranges: ranges.clone(), upto }));
         self.pending = Some(PendingChange::Drop { ranges });
     }
@@ -152,8 +156,4 @@ impl BulkRequests {
         }
         (self.pending, self.held) = (Some(pending), Some((store.last_lsn(), change)));
     }
-}
-
-fn bounds(tokens: TokenRange) -> (u128, u128) {
-    (tokens.first.0, tokens.last.0)
 }

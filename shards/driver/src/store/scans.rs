@@ -18,7 +18,7 @@ pub(crate) fn scan_of(
     since: Option<Lsn>,
     keyspace: Option<Bytes>,
 ) -> Scan {
-    let ranges = ranges.iter().map(|range| (range.first.0, range.last.0)).collect();
+    let ranges = ranges.to_vec();
     let (bytes_max, entries_max) = (SCAN_BYTES_MAX, probe::small(SCAN_ENTRIES_MAX));
     Scan { tag: ticket.to_u64(), ranges, whole, since, keyspace, bytes_max, entries_max }
 }

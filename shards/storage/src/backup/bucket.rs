@@ -1,9 +1,8 @@
 //! The interface to object storage, and an adapter that presents objects as files. An existing object can be read at
 //! any offset. A new object can be written only once.
 //!
-//! The writer of a run (sorted file) skips the file's first page and fills it in last. A multipart upload therefore
-//! keeps two parts in memory: the part that is being filled, and the first part, which is sent only when the file is
-//! finished.
+//! The writer of a run skips the file's first page and fills it in last. A multipart upload therefore keeps two parts
+//! in memory: the part that is being filled, and the first part, which is sent only when the file is finished.
 
 use super::prefetch::Prefetch;
 use crate::disk::RawFile;
@@ -16,7 +15,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The number of bytes fetched from the start of an object when it is opened. This covers an encryption header, the
-/// first page of a sorted file, and most manifests.
+/// first page of a run, and most manifests.
 const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
 
 /// The part of those bytes that is kept of a larger object: the encryption header and the first page. All files of a

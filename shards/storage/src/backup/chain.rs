@@ -9,8 +9,9 @@ use super::reader::ChainReader;
 use super::repository::Repository;
 use crate::disk::Wrapped;
 use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_SAMPLE_BYTES};
-use crate::runs::{RunName, Source, Tokens};
+use crate::runs::{RunName, Source};
 use core::ops::RangeInclusive;
+use rondo_protocol::ring::TokenRange;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -117,7 +118,7 @@ impl Chain {
         BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
     }
 
-    /// Opens a shard's runs (sorted files) from all backups of the chain, oldest first.
+    /// Opens a shard's runs from all backups of the chain, oldest first.
     pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<BackupDisk>>, BackupError> {
         let parts = self.links.iter().map(|link| (link, &link.shards[usize::from(shard)]));
         let files = parts.flat_map(|(link, part)| (0..part.runs.len()).map(move |index| (link, part, index)));
@@ -126,7 +127,7 @@ impl Chain {
             let run = self.disk_of(link).open_run(part, index, RunName::at(position));
             let run =
                 run.map_err(|error| BackupError::of_parent(&self.repository.backup_path(&link.id).join(name), error))?;
-            Ok(Source { run: Arc::new(run), tokens: vec![Tokens { from: *from, to: *to }] })
+            Ok(Source { run: Arc::new(run), tokens: vec![TokenRange::new(*from, *to)] })
         };
         in_parallel(&files.zip(1..).collect::<Vec<_>>(), open).into_iter().collect()
     }
@@ -144,7 +145,7 @@ impl Chain {
     /// Opens a reader for the keys with these tokens whose routed form begins with `prefix`. Of other keys it reads only
     /// the index. For a single token that is one index block in each backup of the chain.
     pub fn read_keys(&self, tokens: RangeInclusive<u128>, prefix: &[u8]) -> Result<ChainReader, BackupError> {
-        ChainReader::open(self, Tokens { from: *tokens.start(), to: *tokens.end() }, prefix)
+        ChainReader::open(self, TokenRange::new(*tokens.start(), *tokens.end()), prefix)
     }
 }
 

@@ -1,5 +1,4 @@
-//! Copies a shard into a backup by merging its current runs (sorted files) into new ones. The shard can keep running
-//! meanwhile.
+//! Copies a shard into a backup by merging its current runs into new ones. The shard can keep running meanwhile.
 //!
 //! Merging has three advantages over copying files: an incremental backup holds only new writes, no matter how much was
 //! compacted in between; a single keyspace can be backed up; and every copied object is verified.
@@ -19,6 +18,7 @@ use crate::set_aside::unix_seconds;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
+use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::path::Path;
 
@@ -113,7 +113,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(unread(error)),
             Ok(_) | Err(_) => {
                 let what = "an object was unreadable when the backup was made";
-                lost.push(Wound::of_store((token, token), lsn, Some(1), what, unix_seconds()));
+                lost.push(Wound::of_store(TokenRange::new(token, token), lsn, Some(1), what, unix_seconds()));
             }
         }
     }

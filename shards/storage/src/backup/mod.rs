@@ -1,9 +1,9 @@
 //! Backups of one node. They are made while the node serves requests, stored in a directory or a bucket, and read in
 //! ring order.
 //!
-//! A backup merges each shard's runs (sorted files) into new files, and is published with its manifest once all shards
-//! are copied. A restore either reads the newest record of each key and writes it to a cluster, or installs the files
-//! in a data directory (`place`).
+//! A backup merges each shard's runs into new files, and is published with its manifest once all shards are copied. A
+//! restore either reads the newest record of each key and writes it to a cluster, or installs the files in a data
+//! directory (`place`).
 //!
 //! ```text
 //! copy_shard: the runs of a shard, merged ─► runs of the backup: DIR/ID.partial ──all shards──► manifest, rename: DIR/ID

@@ -1,5 +1,5 @@
-//! Restores a backup chain by copying its sorted files (SSTables) into the shards of a data directory. The node later
-//! builds their Bloom filters and sparse indexes.
+//! Restores a backup chain by copying its runs into the shards of a data directory. The node later builds their Bloom
+//! filters and sparse indexes.
 
 use super::chain::Chain;
 use super::error::BackupError;
@@ -10,10 +10,11 @@ use crate::manifest::Manifest;
 use crate::node_dir::NodeDir;
 use crate::open_shard::{found_shard, open_runs};
 use crate::record::Lsn;
-use crate::runs::{Area, RunName, Tokens};
+use crate::runs::{Area, RunName};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::Wound;
+use rondo_protocol::ring::TokenRange;
 use std::fs::{self, File};
 use std::io::Write;
 
@@ -61,7 +62,7 @@ pub fn place(
                 Err(error) => {
                     let what = error.damage()?;
                     fs::remove_file(&to).map_err(BackupError::io("remove", &to))?;
-                    let (tokens, upto) = ((run.from, run.to), Lsn(part.upto));
+                    let (tokens, upto) = (TokenRange::new(run.from, run.to), Lsn(part.upto));
                     reader.lose(at, Wound::of_store(tokens, upto, Some(run.records), &what, unix_seconds()));
                     is_damaged = true;
                 }
@@ -89,10 +90,10 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// Computes the `Area` (age and token range) that each sorted file of one backup gets in the restored store. All files
-/// get the same age, `position`. Their token ranges cover the ring without overlap.
+/// Computes the `Area` (age and token range) that each run of one backup gets in the restored store. All files get the
+/// same age, `position`. Their token ranges cover the ring without overlap.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));
-    ranges.map(move |(from, to)| Area { tokens: Tokens { from, to }, ..Area::at(position) })
+    ranges.map(move |(from, to)| Area { tokens: TokenRange::new(from, to), ..Area::at(position) })
 }

@@ -1,8 +1,8 @@
 //! Reads a chain of backups as if it were a single backup. Returns the newest record of each key in ring order, and
 //! keeps track of the data that is unreadable.
 //!
-//! The runs (sorted files) of all backups are merged like those of a store. A damaged part of an incremental backup may
-//! have held overwrites or deletes. The parents' records for that part may thus be outdated, so the reader skips them.
+//! The runs of all backups are merged like those of a store. A damaged part of an incremental backup may have held
+//! overwrites or deletes. The parents' records for that part may thus be outdated, so the reader skips them.
 
 use super::chain::Chain;
 use super::disk::BackupDisk;
@@ -14,11 +14,12 @@ use super::prefetch::{Access, Downloaders, Prefetch};
 use crate::keys::split_stored_key;
 use crate::limits::{BUCKET_AHEAD_BYTES, SCAN_AHEAD_BYTES};
 use crate::record::Lsn;
-use crate::runs::{Merged, RunName, Source, Tokens, shard_of};
+use crate::runs::{Merged, RunName, Source, shard_of};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::ScanEntry;
 use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ pub struct ChainReader {
     skipped: u64,
     /// For object storage, the first file of each shard of each backup, until the first record is read.
     cold: Vec<Source<BackupDisk>>,
-    /// The paths of the sorted files that are being merged, indexed by file number.
+    /// The paths of the runs that are being merged, indexed by file number.
     files: Vec<PathBuf>,
     /// The paths of the files that are missing, cannot be opened, or belong to another backup.
     unusable: BTreeSet<PathBuf>,
@@ -78,21 +79,21 @@ struct Wanted<'a> {
     part: &'a ShardPart,
     index: usize,
     path: PathBuf,
-    tokens: Tokens,
+    tokens: TokenRange,
     /// True if no earlier file of `part` is read.
     is_first: bool,
 }
 
 /// Lists the files of `chain` that overlap `tokens`, oldest backup first. In object storage, each shard of each backup
 /// gets a share of the read-ahead in proportion to its size, because all are read at the same rate of tokens.
-fn files_of(chain: &Chain, tokens: Tokens, access: Access) -> Vec<Wanted<'_>> {
+fn files_of(chain: &Chain, tokens: TokenRange, access: Access) -> Vec<Wanted<'_>> {
     let downloaders = match chain.repository.medium() {
         Medium::Directory(_) => None,
         Medium::Bucket(bucket) => Some(Downloaders::new(bucket)),
     };
     // The virtual nodes of the shards are interleaved, so a file of each shard spans a given token.
     let (vnode_bits, shards) = (chain.newest().vnode_bits, chain.newest().shards.len() as u16);
-    let only_shard = (tokens.from == tokens.to).then(|| shard_of(tokens.from, vnode_bits, shards));
+    let only_shard = (tokens.first == tokens.last).then(|| shard_of(tokens.first.0, vnode_bits, shards));
     let all_bytes: f64 = chain.links().iter().map(|link| link.bytes() as f64).sum();
     let mut files = Vec::new();
     for (link, part) in chain.links().iter().flat_map(|link| link.shards.iter().map(move |part| (link, part))) {
@@ -104,7 +105,7 @@ fn files_of(chain: &Chain, tokens: Tokens, access: Access) -> Vec<Wanted<'_>> {
         let memory_bytes = (share * BUCKET_AHEAD_BYTES as f64) as u64;
         disk.prefetch = downloaders.as_ref().map(|shared| Prefetch::new(shared, memory_bytes, access));
         for (index, file) in part.runs.iter().enumerate() {
-            let Some(tokens) = tokens.and(Tokens { from: file.from, to: file.to }) else { continue };
+            let Some(tokens) = tokens.intersection(TokenRange::new(file.from, file.to)) else { continue };
             let path = chain.repository.backup_path(&link.id).join(&file.name);
             files.push(Wanted { disk: disk.clone(), part, index, path, tokens, is_first: files.len() == before });
         }
@@ -119,8 +120,9 @@ fn warm(source: &Source<BackupDisk>) -> io::Result<()> {
 }
 
 impl ChainReader {
-    pub(super) fn open(chain: &Chain, tokens: Tokens, prefix: &[u8]) -> Result<ChainReader, BackupError> {
-        let access = if prefix.is_empty() && tokens.from < tokens.to { Access::Sequential } else { Access::Selective };
+    pub(super) fn open(chain: &Chain, tokens: TokenRange, prefix: &[u8]) -> Result<ChainReader, BackupError> {
+        let access =
+            if prefix.is_empty() && tokens.first < tokens.last { Access::Sequential } else { Access::Selective };
         let wanted: Vec<(u32, Wanted<'_>)> = (0..).zip(files_of(chain, tokens, access)).collect();
         let opened = in_parallel(&wanted, |(number, file)| {
             file.disk.open_run(file.part, file.index, RunName { number: *number, ..RunName::at(1) })
@@ -139,8 +141,7 @@ impl ChainReader {
                 Err(error) => {
                     let what = BackupError::io("open", &path)(error).damage()?;
                     // The manifest does not say how many of the file's keys have the prefix.
-                    let (tokens, keys) =
-                        ((tokens.from, tokens.to), prefix.is_empty().then_some(part.runs[index].records));
+                    let keys = prefix.is_empty().then_some(part.runs[index].records);
                     missing.push((part.shard, Wound::of_store(tokens, Lsn(part.upto), keys, &what, unix_seconds())));
                     unusable.insert(path.clone());
                 }
@@ -226,7 +227,8 @@ impl ChainReader {
                 }
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let what = format!("{} at byte {}: {error}", file.display(), newest.entry.spot.offset);
-                    self.lose(shard, Wound::of_store((token, token), lsn, Some(1), &what, unix_seconds()));
+                    let wound = Wound::of_store(TokenRange::new(token, token), lsn, Some(1), &what, unix_seconds());
+                    self.lose(shard, wound);
                 }
                 Err(error) => return Err(BackupError::io("read", file)(error)),
             }

@@ -1,4 +1,4 @@
-//! The runs (sorted files) of a shard that a backup copies, and the check that none is missing.
+//! The runs of a shard that a backup copies, and the check that none is missing.
 //!
 //! A running shard keeps serving a removed file from its open descriptor. The snapshot is taken from the directory, so
 //! it has to notice such a file by itself.
@@ -7,10 +7,11 @@ use super::error::BackupError;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::record::Lsn;
-use crate::runs::{Layout, RunName, SharedDevice, Source, Tokens, look, missing_runs};
+use crate::runs::{Layout, RunName, SharedDevice, Source, look, missing_runs};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::STORE_DIR;
 use crate::wounds::Wound;
+use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::path::Path;
 
@@ -50,14 +51,14 @@ impl ShardSnapshot {
         let since = |next: u32| self.runs[next as usize].run.footer().since;
         let gaps = gaps.into_iter().map(|(area, next)| (area.tokens, next.map_or(found_upto, since)));
         // The loss of the newest run leaves no gap, but the store then ends too early.
-        let end = (found_upto < upto).then_some((Tokens::ALL, upto));
+        let end = (found_upto < upto).then_some((TokenRange::ALL, upto));
         let what = "a file of the sorted store was missing when the backup was made";
-        let wound = |(Tokens { from, to }, upto)| Wound::of_store((from, to), upto, None, what, unix_seconds());
-        let mut lost: Vec<(Tokens, Lsn)> = gaps.chain(end).collect();
+        let wound = |(tokens, upto)| Wound::of_store(tokens, upto, None, what, unix_seconds());
+        let mut lost: Vec<(TokenRange, Lsn)> = gaps.chain(end).collect();
         // Only the inventory reveals a replaced file, or a missing last run whose objects have bypassed the log.
-        for Tokens { from, to } in self.missing.iter().map(|name| name.area.tokens) {
-            if !lost.iter().any(|(known, _)| known.from <= to && from <= known.to) {
-                lost.push((Tokens { from, to }, upto));
+        for tokens in self.missing.iter().map(|name| name.area.tokens) {
+            if !lost.iter().any(|(known, _)| known.intersection(tokens).is_some()) {
+                lost.push((tokens, upto));
             }
         }
         lost.into_iter().map(wound).collect()

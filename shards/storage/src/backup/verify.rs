@@ -6,8 +6,9 @@ use super::error::BackupError;
 use super::manifest::{BackupManifest, MANIFEST, RunFile};
 use super::repository::Repository;
 use crate::limits::BACKUP_LOSSES_MAX;
-use crate::runs::{Run, RunName, Tokens};
+use crate::runs::{Run, RunName};
 use crate::scrub::{Scrubbed, StretchCheck};
+use rondo_protocol::ring::TokenRange;
 use serde::Serialize;
 use std::path::Path;
 
@@ -91,7 +92,7 @@ impl Verified {
         let run = Run::open(disk, &file.name, RunName::at(1));
         let looked = run.and_then(|run| {
             let mut check = StretchCheck::new(&run, path.clone());
-            (0..run.stretches().len()).try_for_each(|at| check.check(at, Tokens::ALL, &mut scrubbed, &|_, _| false))
+            (0..run.stretches().len()).try_for_each(|at| check.check(at, TokenRange::ALL, &mut scrubbed, &|_, _| false))
         });
         self.problems.extend(scrubbed.damage.into_iter().map(|damage| format!("{}: {}", damage.place, damage.what)));
         self.problems.extend(looked.err().map(|error| format!("{}: {error}", path.display())));

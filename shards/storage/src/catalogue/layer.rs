@@ -1,7 +1,7 @@
 //! Forwards calls to the sorted store, and notifies the catalogue of each change.
 
 use super::CataloguedStore;
-use super::ranges::{WHOLE_RING, ranges_of};
+use super::ranges::ranges_of;
 use crate::filter::KeyFilter;
 use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
@@ -10,13 +10,14 @@ use crate::runs::{CompressedBytes, CompressionSettings, token_span};
 use crate::sorted_store::{Accept, FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
 use crate::wounds::Wound;
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl CataloguedStore {
     /// Starts a bulk change of the keys in `ranges`, such as an import or a range deletion. First marks those ranges as
     /// out of date in the catalogue. Checkpoints do not use this function.
-    fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
+    fn change(&mut self, ranges: &[TokenRange], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
         if is_planted(StorageBug::FillBypassesCatalogue) {
             return begin(&mut *self.store);
         }
@@ -36,12 +37,12 @@ impl SortedStore for CataloguedStore {
         self.store.get(token, routed)
     }
 
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        let page = self.store.scan(first, last, limits, whole)?;
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        let page = self.store.scan(tokens, limits, whole)?;
         if !page.gaps.is_empty() {
-            // Mark the damaged ranges as out of date in the key-name index. Losing a key's newest record exposes an
-            // older one, so the index may disagree with the store.
-            self.doubt(&page.gaps.iter().map(|gap| (gap.from, gap.to)).collect::<Vec<_>>());
+            // Mark the damaged ranges as out of date in the catalogue. Losing a key's newest record exposes an older
+            // one, so the catalogue may disagree with the store.
+            self.doubt(&page.gaps.iter().map(Wound::tokens).collect::<Vec<_>>());
         }
         Ok(page)
     }
@@ -58,23 +59,21 @@ impl SortedStore for CataloguedStore {
 
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        self.store.scan_since(first, last, limits, whole, since)
+        self.store.scan_since(tokens, limits, whole, since)
     }
 
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.store.export(first, last, bytes_max, keep)
+        self.store.export(tokens, bytes_max, keep)
     }
 
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
@@ -82,7 +81,7 @@ impl SortedStore for CataloguedStore {
         self.change(&ranges, |store| store.import(chunks, accept))
     }
 
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.change(ranges, |store| store.drop_ranges(ranges))
     }
 
@@ -129,7 +128,7 @@ impl SortedStore for CataloguedStore {
     }
 
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
-        self.before_change(&[WHOLE_RING])?;
+        self.before_change(&[TokenRange::ALL])?;
         self.store.forget_losses()
     }
 

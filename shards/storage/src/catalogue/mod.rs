@@ -67,15 +67,15 @@ use bytes::Bytes;
 use codec::Codec;
 use engine::guarded;
 use listed::Listed;
-pub(crate) use ranges::WHOLE_RING;
+use rondo_protocol::ring::TokenRange;
 use std::sync::{Arc, Mutex};
 use writer::CatalogueWriter;
 
 /// A sorted store together with its catalogue. Its methods block, and are called on the store thread.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
-    /// The index of key names. Each running change of the store holds a clone of this `Arc`. The index's background
-    /// work checks the reference count, and pauses while a clone exists.
+    /// Each running change of the store holds a clone of this `Arc`. The catalogue's background work checks the
+    /// reference count, and pauses while a clone exists.
     catalogue: Arc<Catalogue>,
 }
 
@@ -105,7 +105,8 @@ impl CataloguedStore {
 
     /// Lists one page of a keyspace's keys from the catalogue. The result is like that of [`SortedStore::scan`], but
     /// has no digests or LSNs. Returns `None` if the catalogue cannot answer; the caller must then scan the store.
-    pub fn list(&self, keyspace: &[u8], first: u128, last: u128, limits: PageLimits) -> Option<ScanPage> {
+    pub fn list(&self, keyspace: &[u8], tokens: TokenRange, limits: PageLimits) -> Option<ScanPage> {
+        let (first, last) = (tokens.first.0, tokens.last.0);
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
         match guarded(|| listed.table.read([keyspace], first, fresh_upto, limits)) {
@@ -149,12 +150,11 @@ impl CataloguedStore {
 
     /// Marks `ranges` as out of date in the catalogue. Called after a data loss, when the catalogue might differ from
     /// the store in those ranges.
-    pub(crate) fn doubt(&self, ranges: &[(u128, u128)]) {
+    pub(crate) fn doubt(&self, ranges: &[TokenRange]) {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
         if !is_known && let Err(error) = self.before_change(ranges) {
-            tracing::warn!(%error, "cannot mark the key catalogue (the index of key names) as out of date after a data \
-                loss");
+            tracing::warn!(%error, "cannot mark the key catalogue as out of date after a data loss");
         }
     }
 
@@ -163,7 +163,7 @@ impl CataloguedStore {
     ///
     /// # Errors
     /// The marker cannot be removed. The caller must then not make the change.
-    fn before_change(&self, ranges: &[(u128, u128)]) -> Result<(), SortedStoreError> {
+    fn before_change(&self, ranges: &[TokenRange]) -> Result<(), SortedStoreError> {
         let unsealed = self.catalogue.write(|writer| writer.make_stale(ranges));
         unsealed
             .map_err(|error| SortedStoreError::Failed(format!("cannot mark the key catalogue as out of date: {error}")))

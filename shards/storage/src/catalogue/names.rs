@@ -44,7 +44,7 @@ impl KeyName {
         (1..=horizon).contains(&self.purge_at)
     }
 
-    /// Returns the hash of this entry. The checksum of the whole key-name index is the sum of these hashes.
+    /// Returns the hash of this entry. The checksum of the whole catalogue is the sum of these hashes.
     pub(super) fn checksum(&self) -> u64 {
         xxh3_64(&self.encode())
     }

@@ -1,22 +1,42 @@
-//! Sets of token ranges. Both bounds of a range are inclusive.
+//! Sets of token ranges.
 
 use crate::limits::{CATALOGUE_CHANGE_RANGES_MAX, CATALOGUE_STALE_RANGES_MAX};
 use crate::memory::frozen::FrozenMemtable;
 use core::cmp::Reverse;
+use rondo_protocol::ring::TokenRange;
 use serde::{Deserialize, Serialize};
-
-pub(crate) const WHOLE_RING: (u128, u128) = (0, u128::MAX);
 
 /// A set of token ranges, ascending and neither overlapping nor adjacent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct TokenRanges(Vec<(u128, u128)>);
+#[serde(from = "StoredRanges", into = "StoredRanges")]
+pub(super) struct TokenRanges(Vec<TokenRange>);
+
+/// The form of [`TokenRanges`] in the catalogue's header: the first and the last token of each range.
+#[derive(Serialize, Deserialize)]
+struct StoredRanges(Vec<[u128; 2]>);
+
+impl From<StoredRanges> for TokenRanges {
+    fn from(stored: StoredRanges) -> TokenRanges {
+        TokenRanges(stored.0.into_iter().map(|[first, last]| TokenRange::new(first, last)).collect())
+    }
+}
+
+impl From<TokenRanges> for StoredRanges {
+    fn from(ranges: TokenRanges) -> StoredRanges {
+        StoredRanges(ranges.0.into_iter().map(|range| [range.first.0, range.last.0]).collect())
+    }
+}
 
 impl TokenRanges {
     /// Adds a range. Beyond [`CATALOGUE_STALE_RANGES_MAX`] ranges, the two closest ones are merged.
-    pub(super) fn add(&mut self, (first, last): (u128, u128)) {
-        let begin = self.0.partition_point(|range| range.1 < first.saturating_sub(1));
-        let end = self.0.partition_point(|range| range.0 <= last.saturating_add(1));
-        let joined = self.0[begin..end].iter().fold((first, last), |all, one| (all.0.min(one.0), all.1.max(one.1)));
+    pub(super) fn add(&mut self, added: TokenRange) {
+        let begin = self.0.partition_point(|range| range.last.0 < added.first.0.saturating_sub(1));
+        let end = self.0.partition_point(|range| range.first.0 <= added.last.0.saturating_add(1));
+        let join = |all: TokenRange, one: &TokenRange| TokenRange {
+            first: all.first.min(one.first),
+            last: all.last.max(one.last),
+        };
+        let joined = self.0[begin..end].iter().fold(added, join);
         self.0.splice(begin..end, [joined]);
         if CATALOGUE_STALE_RANGES_MAX < self.0.len() {
             self.0 = join_nearest(&self.0, CATALOGUE_STALE_RANGES_MAX);
@@ -29,59 +49,56 @@ impl TokenRanges {
         both
     }
 
-    pub(super) fn remove(&mut self, (first, last): (u128, u128)) {
-        let rest = |&(from, to): &(u128, u128)| {
-            let before = (from < first).then(|| (from, to.min(first - 1)));
-            before.into_iter().chain((last < to).then(|| (from.max(last + 1), to)))
-        };
-        self.0 = self.0.iter().flat_map(rest).collect();
+    pub(super) fn remove(&mut self, removed: TokenRange) {
+        self.0 = self.0.iter().flat_map(|range| range.without(&[removed])).collect();
     }
 
     /// True if the ranges are sorted and disjoint, which is always the case unless they were read from a damaged
     /// header.
     pub(super) fn is_in_order(&self) -> bool {
-        self.0.iter().all(|(first, last)| first <= last) && self.0.is_sorted_by(|one, next| one.1 < next.0)
+        self.0.iter().all(|range| range.first <= range.last) && self.0.is_sorted_by(|one, next| one.last < next.first)
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn covers(&self, (first, last): (u128, u128)) -> bool {
-        self.0.iter().any(|range| range.0 <= first && last <= range.1)
+    pub(super) fn covers(&self, tokens: TokenRange) -> bool {
+        self.0.iter().any(|range| range.first <= tokens.first && tokens.last <= range.last)
     }
 
     /// The first range that ends at or after `token`, clipped so that it does not begin before `token`.
-    pub(super) fn next_from(&self, token: u128) -> Option<(u128, u128)> {
-        let range = self.0.get(self.0.partition_point(|range| range.1 < token))?;
-        Some((range.0.max(token), range.1))
+    pub(super) fn next_from(&self, token: u128) -> Option<TokenRange> {
+        let range = self.0.get(self.0.partition_point(|range| range.last.0 < token))?;
+        Some(TokenRange::new(range.first.0.max(token), range.last.0))
     }
 
     /// Returns the last token of the gap between ranges that contains `token`, or `None` if `token` is inside a range.
     pub(super) fn free_upto(&self, token: u128) -> Option<u128> {
-        self.next_from(token).map_or(Some(u128::MAX), |(first, _)| (token < first).then(|| first - 1))
+        self.next_from(token).map_or(Some(u128::MAX), |next| (token < next.first.0).then(|| next.first.0 - 1))
     }
 }
 
 /// Returns a small number of token ranges that together cover all keys of a frozen memtable.
-pub(super) fn ranges_of(table: &FrozenMemtable) -> Vec<(u128, u128)> {
-    let mut points: Vec<_> = table.table.entries().iter().map(|entry| (entry.token, entry.token)).collect();
+pub(super) fn ranges_of(table: &FrozenMemtable) -> Vec<TokenRange> {
+    let mut points: Vec<_> =
+        table.table.entries().iter().map(|entry| TokenRange::new(entry.token, entry.token)).collect();
     points.sort_unstable();
     points.dedup();
     join_nearest(&points, CATALOGUE_CHANGE_RANGES_MAX)
 }
 
 /// Closes the narrowest gaps between ascending ranges until at most `ranges_max` are left.
-fn join_nearest(ranges: &[(u128, u128)], ranges_max: usize) -> Vec<(u128, u128)> {
+fn join_nearest(ranges: &[TokenRange], ranges_max: usize) -> Vec<TokenRange> {
     if ranges.len() <= ranges_max {
         return ranges.to_vec();
     }
     let mut cuts: Vec<usize> = (1..ranges.len()).collect();
-    cuts.select_nth_unstable_by_key(ranges_max - 1, |&at| Reverse(ranges[at].0 - ranges[at - 1].1));
+    cuts.select_nth_unstable_by_key(ranges_max - 1, |&at| Reverse(ranges[at].first.0 - ranges[at - 1].last.0));
     cuts.truncate(ranges_max - 1);
     cuts.extend([0, ranges.len()]);
     cuts.sort_unstable();
-    cuts.windows(2).map(|pair| (ranges[pair[0]].0, ranges[pair[1] - 1].1)).collect()
+    cuts.windows(2).map(|pair| TokenRange { first: ranges[pair[0]].first, last: ranges[pair[1] - 1].last }).collect()
 }
 
 #[cfg(test)]
@@ -94,11 +111,11 @@ mod tests {
         fn ranges_hold_what_a_set_holds(steps in prop::collection::vec((any::<bool>(), 0..40u128, 0..8u128), 0..30)) {
             let (mut ranges, mut model) = (TokenRanges::default(), [false; 50]);
             for (is_added, first, length) in steps {
-                let range = (first, first + length);
+                let range = TokenRange::new(first, first + length);
                 if is_added { ranges.add(range) } else { ranges.remove(range) }
-                model[range.0 as usize..=range.1 as usize].fill(is_added);
+                model[range.first.0 as usize..=range.last.0 as usize].fill(is_added);
                 for (token, is_in) in (0..).zip(model) {
-                    prop_assert_eq!(ranges.covers((token, token)), is_in);
+                    prop_assert_eq!(ranges.covers(TokenRange::new(token, token)), is_in);
                     let next = (token..50).find(|next| model[*next as usize]);
                     let free_upto = (!is_in).then(|| next.map_or(u128::MAX, |next| next - 1));
                     prop_assert_eq!(ranges.free_upto(token), free_upto);
@@ -109,8 +126,9 @@ mod tests {
 
     #[test]
     fn the_widest_gaps_stay_open() {
-        let ranges = [(0, 1), (3, 3), (50, 60), (62, 70), (u128::MAX, u128::MAX)];
-        assert_eq!(join_nearest(&ranges, 3), [(0, 3), (50, 70), (u128::MAX, u128::MAX)]);
-        assert_eq!(join_nearest(&ranges, 1), [WHOLE_RING]);
+        let range = |(first, last)| TokenRange::new(first, last);
+        let ranges = [(0, 1), (3, 3), (50, 60), (62, 70), (u128::MAX, u128::MAX)].map(range);
+        assert_eq!(join_nearest(&ranges, 3), [(0, 3), (50, 70), (u128::MAX, u128::MAX)].map(range));
+        assert_eq!(join_nearest(&ranges, 1), [TokenRange::ALL]);
     }
 }

@@ -3,7 +3,7 @@
 
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable};
-use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
+use super::ranges::{TokenRanges, ranges_of};
 use super::sampling::{ComingKeys, KeyspaceSample, Samples};
 use super::sizes::BYTE_LEVEL_MAX;
 use crate::keys::keyspace_of;
@@ -12,6 +12,7 @@ use crate::memory::frozen::FrozenMemtable;
 use crate::memory::memtable::Entry;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// The number in the catalogue's *seal*, the on-disk marker that this index of key names is up to date. This field
-    /// and the next five mirror fields of the [`CatalogueHeader`].
+    /// The number in the catalogue's *seal*, the on-disk marker that this catalogue is up to date. This field and the
+    /// next five mirror fields of the [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
@@ -36,7 +37,7 @@ pub(super) struct OpenCatalogue {
     rest_steps: u32,
 }
 
-/// The result of one scan of the sorted store: the keys up to the token `last` that belong in the index of key names.
+/// The result of one scan of the sorted store: the keys up to the token `last` that belong in the catalogue.
 struct StoredNames {
     names: Vec<KeyName>,
     last: u128,
@@ -49,7 +50,7 @@ impl OpenCatalogue {
     /// fills them from the store.
     pub(super) fn new(table: NameTable, limits: CatalogueLimits, upto: Lsn) -> OpenCatalogue {
         let mut stale = TokenRanges::default();
-        stale.add(WHOLE_RING);
+        stale.add(TokenRange::ALL);
         let (samples, seal, names, checksum, entering_from) = (Samples::new(limits), 0, 0, 0, None);
         let (stale_from, rest_steps) = (Some(0), 0);
         OpenCatalogue {
@@ -116,9 +117,9 @@ impl OpenCatalogue {
         })
     }
 
-    pub(super) fn make_stale(&mut self, range: (u128, u128)) {
+    pub(super) fn make_stale(&mut self, range: TokenRange) {
         self.stale.add(range);
-        self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.0));
+        self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.first.0));
     }
 
     /// Defers indexing the key names of a checkpointed memtable. It only marks their token ranges as out of date, so
@@ -203,18 +204,18 @@ impl OpenCatalogue {
         if !self.has_work() {
             return Ok(());
         }
-        if let Some((first, last)) = self.stale_from.and_then(|from| self.stale.next_from(from)) {
-            let (reached, is_whole) = self.refresh(store, first, last, horizon)?;
+        if let Some(stale) = self.stale_from.and_then(|from| self.stale.next_from(from)) {
+            let (reached, is_whole) = self.refresh(store, stale, horizon)?;
             self.stale_from = reached.checked_add(1);
             if is_whole {
-                self.stale.remove((first, reached));
+                self.stale.remove(TokenRange::new(stale.first.0, reached));
             } else {
                 self.rest_steps = CATALOGUE_REST_STEPS_MAX;
             }
         } else if let Some(first) = self.entering_from {
-            let (reached, is_whole) = self.refresh(store, first, u128::MAX, horizon)?;
+            let (reached, is_whole) = self.refresh(store, TokenRange::new(first, u128::MAX), horizon)?;
             if !is_whole {
-                self.make_stale((first, reached));
+                self.make_stale(TokenRange::new(first, reached));
             }
             // Lengthen the pause that follows this scan. Otherwise keys that the sampling misjudges could trigger one
             // scan after another.
@@ -233,16 +234,15 @@ impl OpenCatalogue {
         self.put_header(uncertain)
     }
 
-    /// Rereads keys from the sorted store, and updates the index of key names to match. Covers the tokens from `first`
-    /// towards `last`, but stops after a bounded amount of work. Returns the last token covered, and whether all keys
-    /// were readable.
-    fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
-        let stored = self.scan(store, first, last, horizon);
+    /// Rereads keys from the sorted store, and updates the catalogue to match. Covers `tokens` from the first on, but
+    /// stops after a bounded amount of work. Returns the last token covered, and whether all keys were readable.
+    fn refresh(&mut self, store: &dyn SortedStore, tokens: TokenRange, horizon: u64) -> io::Result<(u128, bool)> {
+        let stored = self.scan(store, tokens, horizon);
         if !stored.is_whole {
             return Ok((stored.last, false));
         }
         let keyspaces = self.samples.keyspaces.keys().map(Vec::as_slice);
-        let known = self.table.read(keyspaces, first, stored.last, self.page_limits())?;
+        let known = self.table.read(keyspaces, tokens.first.0, stored.last, self.page_limits())?;
         let mut old: BTreeMap<_, _> = known.names.iter().map(|name| ((name.token, &name.routed), name)).collect();
         for name in stored.names.iter().take_while(|name| name.token <= known.last) {
             self.replace(old.remove(&(name.token, &name.routed)), Some(name))?;
@@ -252,11 +252,12 @@ impl OpenCatalogue {
         Ok((known.last, true))
     }
 
-    fn scan(&self, store: &dyn SortedStore, mut first: u128, last: u128, horizon: u64) -> StoredNames {
+    fn scan(&self, store: &dyn SortedStore, mut tokens: TokenRange, horizon: u64) -> StoredNames {
+        let last = tokens.last.0;
         let entries_max = SCAN_ENTRIES_MAX.min(self.limits.step_names);
         let (mut names, mut scanned) = (Vec::new(), 0);
         loop {
-            let page = store.scan(first, last, PageLimits { entries_max, bytes_max: SCAN_BYTES_MAX }, false);
+            let page = store.scan(tokens, PageLimits { entries_max, bytes_max: SCAN_BYTES_MAX }, false);
             let Ok(page) = page else { return StoredNames { names, last, is_whole: false } };
             scanned += entries_max;
             let is_sampled = |entry: &&ScanEntry| {
@@ -271,15 +272,15 @@ impl OpenCatalogue {
             let is_whole = page.gaps.is_empty();
             match page.next {
                 Some(next) if is_whole && names.len() < self.limits.step_names && scanned < self.limits.step_keys => {
-                    first = next;
+                    tokens.first = Token(next);
                 }
                 next => return StoredNames { names, last: next.map_or(last, |next| next - 1), is_whole },
             }
         }
     }
 
-    /// Deletes obsolete entries from one page of the index of key names. An entry is obsolete if its key can be purged,
-    /// or is not in its keyspace's current sample.
+    /// Deletes obsolete entries from one page of the catalogue. An entry is obsolete if its key can be purged, or is
+    /// not in its keyspace's current sample.
     fn tidy(&mut self, horizon: u64) -> io::Result<()> {
         let limits = self.page_limits();
         let mut keyspaces = self.samples.keyspaces.iter_mut();

@@ -12,8 +12,7 @@ pub struct CatalogueReport {
     pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
     /// The sizes of the objects in the runs, for each keyspace that is compressed or still has compressed objects.
     pub compressed: BTreeMap<Vec<u8>, CompressedBytes>,
-    /// True if the index of key names is up to date. While parts of it are being rebuilt, the counts may be too low or
-    /// too high.
+    /// True if the catalogue is up to date. While parts of it are being rebuilt, the counts may be too low or too high.
     pub is_complete: bool,
     /// True if the catalogue has pending work, so its next background step should run soon.
     pub has_work: bool,

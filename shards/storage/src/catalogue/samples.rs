@@ -5,6 +5,7 @@ use super::documents::{CatalogueHeader, VERSION};
 use super::names::KeyName;
 use super::ranges::TokenRanges;
 use crate::record::Lsn;
+use rondo_protocol::ring::TokenRange;
 
 pub(crate) fn name() -> Vec<u8> {
     protect(&KeyName { token: 5 << 100, routed: b"\x05\0cartsada"[..].into(), purge_at: 7, object_bytes: 90 }.encode())
@@ -16,7 +17,7 @@ pub(crate) fn read_name(bytes: &[u8]) -> Option<Vec<u8>> {
 
 pub(crate) fn header() -> Vec<u8> {
     let mut stale = TokenRanges::default();
-    [(3, 9), (1 << 100, u128::MAX)].into_iter().for_each(|range| stale.add(range));
+    [(3, 9), (1 << 100, u128::MAX)].into_iter().for_each(|(first, last)| stale.add(TokenRange::new(first, last)));
     let (version, entering_from, sampled) = (VERSION, Some(1 << 90), vec![(b"carts".to_vec(), 2, 4)]);
     let header = CatalogueHeader {
         version,

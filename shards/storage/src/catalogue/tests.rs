@@ -8,6 +8,7 @@ use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
 use core::ops::Range;
 use core::sync::atomic::{AtomicUsize, Ordering};
 use proptest::prelude::*;
+use rondo_protocol::ring::Token;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
@@ -24,7 +25,7 @@ struct Watched {
     /// The number of keys that scans have read.
     scanned: Arc<AtomicUsize>,
     /// A range that scans cannot read.
-    gap: Arc<Mutex<Option<(u128, u128)>>>,
+    gap: Arc<Mutex<Option<TokenRange>>>,
     /// Makes each ingest fail.
     refuses_ingest: bool,
 }
@@ -43,10 +44,12 @@ impl SortedStore for Watched {
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
         self.store().get(token, routed)
     }
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        let mut page = self.store().scan(first, last, limits, whole)?;
-        if let Some(gap) = lock(&self.gap).filter(|gap| gap.0 <= page.next.unwrap_or(last) && first <= gap.1) {
-            page.entries.retain(|entry| !(gap.0..=gap.1).contains(&entry.token));
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        let mut page = self.store().scan(tokens, limits, whole)?;
+        if let Some(gap) =
+            lock(&self.gap).filter(|gap| gap.first.0 <= page.next.unwrap_or(tokens.last.0) && tokens.first <= gap.last)
+        {
+            page.entries.retain(|entry| !gap.contains(Token(entry.token)));
             page.gaps.push(crate::Wound::of_store(gap, Lsn(0), None, "unreadable", 0));
         }
         self.scanned.fetch_add(page.entries.len(), Ordering::Relaxed);
@@ -63,27 +66,25 @@ impl SortedStore for Watched {
     }
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        self.store().scan_since(first, last, limits, whole, since)
+        self.store().scan_since(tokens, limits, whole, since)
     }
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.store().export(first, last, bytes_max, keep)
+        self.store().export(tokens, bytes_max, keep)
     }
     fn import(&mut self, chunks: Vec<Bytes>, accept: crate::Accept) -> FlushTask {
         self.store().import(chunks, accept)
     }
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
         self.store().drop_ranges(ranges)
     }
     fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
@@ -126,7 +127,8 @@ fn settle(store: &CataloguedStore) -> CatalogueReport {
 fn listed(store: &CataloguedStore, keyspace: &str) -> Option<Vec<Bytes>> {
     let (mut keys, mut next) = (Vec::new(), Some(0));
     while let Some(first) = next {
-        let page = store.list(keyspace.as_bytes(), first, u128::MAX, PageLimits { entries_max: 7, ..ALL })?;
+        let page =
+            store.list(keyspace.as_bytes(), TokenRange::new(first, u128::MAX), PageLimits { entries_max: 7, ..ALL })?;
         assert!(page.entries.len() <= 7);
         keys.extend(page.entries.into_iter().map(|entry| entry.routed));
         next = page.next;
@@ -135,7 +137,7 @@ fn listed(store: &CataloguedStore, keyspace: &str) -> Option<Vec<Bytes>> {
 }
 
 fn stored(store: &Watched, keyspace: &str) -> Vec<Bytes> {
-    let entries = store.store().scan(0, u128::MAX, ALL, false).expect("read").entries.into_iter();
+    let entries = store.store().scan(TokenRange::ALL, ALL, false).expect("read").entries.into_iter();
     let keys = entries.filter(|entry| entry.digest.is_some()).map(|entry| entry.routed);
     keys.filter(|routed| keyspace_of(routed) == Some(keyspace.as_bytes())).collect()
 }
@@ -313,11 +315,11 @@ fn a_range_that_cannot_be_read_stays_stale_until_it_can() {
     let runs = Watched::default();
     let mut store = open(&runs, MemoryHome::default());
     write(&mut store, "a", 0..30, "value");
-    *lock(&runs.gap) = Some((1 << 126, 1 << 127));
-    store.scan(0, u128::MAX, ALL, false).expect("read");
+    *lock(&runs.gap) = Some(TokenRange::new(1 << 126, 1 << 127));
+    store.scan(TokenRange::ALL, ALL, false).expect("read");
     assert!((0..1000).all(|_| !store.step(0, None).is_complete));
     assert!(runs.take_scanned() < 100, "it rests between attempts");
-    let before = store.list(b"a", 0, u128::MAX, ALL).expect("the range before it is listed");
+    let before = store.list(b"a", TokenRange::ALL, ALL).expect("the range before it is listed");
     assert_eq!((before.next, listed(&store, "a")), (Some(1 << 126), None));
     *lock(&runs.gap) = None;
     assert_eq!((count(&settle(&store), "a").keys, listed(&store, "a")), (30, Some(stored(&runs, "a"))));

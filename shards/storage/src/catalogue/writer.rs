@@ -6,7 +6,7 @@ use super::documents::NamedValues;
 use super::engine::{CatalogueHome, damaged, guarded};
 use super::listed::Listed;
 use super::names::NameTable;
-use super::ranges::{TokenRanges, WHOLE_RING};
+use super::ranges::TokenRanges;
 use super::recent::{RecentChanges, RecentKeys};
 use super::refresh::OpenCatalogue;
 use super::report::{CatalogueReport, count};
@@ -18,6 +18,7 @@ use crate::memory::frozen::FrozenMemtable;
 use crate::planted::{StorageBug, is_planted};
 use crate::sorted_store::SortedStore;
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeSet;
 use std::io;
 
@@ -87,8 +88,8 @@ impl CatalogueWriter {
         let upto = store.durable_upto().map_err(io::Error::other)?;
         let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(StorageBug::OutdatedCatalogueCounts);
         if !is_whole || !is_current || !store.losses().is_empty() {
-            tracing::info!("the key catalogue (the index of key names) is out of date; updating it in the background");
-            open.make_stale(WHOLE_RING);
+            tracing::info!("the key catalogue is out of date; updating it in the background");
+            open.make_stale(TokenRange::ALL);
         }
         (open.seal, open.upto) = (open.seal.max(seal), upto);
         self.open = Some(open);
@@ -159,7 +160,7 @@ impl CatalogueWriter {
         }
     }
 
-    pub(super) fn make_stale(&mut self, ranges: &[(u128, u128)]) -> io::Result<()> {
+    pub(super) fn make_stale(&mut self, ranges: &[TokenRange]) -> io::Result<()> {
         if let Some(open) = &mut self.open {
             ranges.iter().for_each(|range| open.make_stale(*range));
         }
@@ -167,7 +168,7 @@ impl CatalogueWriter {
     }
 
     /// Records that a change of `ranges` has failed. They must still be stale.
-    pub(super) fn note_failed_change(&mut self, ranges: &[(u128, u128)]) {
+    pub(super) fn note_failed_change(&mut self, ranges: &[TokenRange]) {
         ranges.iter().for_each(|range| self.uncertain.add(*range));
     }
 

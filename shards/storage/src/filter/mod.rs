@@ -31,11 +31,11 @@ pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
     /// The last record that the run may hold.
     pub(crate) upto: Lsn,
-    /// The sparse index and the file handle, with which the shard's own thread reads this sorted file. `None` if only
-    /// the background store thread can read it.
+    /// The sparse index and the file handle, with which the shard's own thread reads this run. `None` if only the
+    /// background store thread can read it.
     pub(crate) records: Option<(Fences, Arc<dyn RunHandle>)>,
-    /// The virtual nodes of this sorted file that belong to this shard; keys in other virtual nodes are ignored. `None`
-    /// means that the whole file belongs to this shard.
+    /// The virtual nodes of this run that belong to this shard; keys in other virtual nodes are ignored. `None` means
+    /// that the whole file belongs to this shard.
     pub(crate) share: Option<Share>,
     pub(crate) directory_bytes: usize,
 }
@@ -58,8 +58,8 @@ struct Snapshot {
     generation: u64,
     /// True once the store has published a newer snapshot.
     is_outdated: AtomicBool,
-    /// A bit mask with one bit per slice of the token ring. A bit is set if some sorted file has no Bloom filter for
-    /// that slice, so that lookups cannot rule the file out.
+    /// A bit mask with one bit per slice of the token ring. A bit is set if some run has no Bloom filter for that
+    /// slice, so that lookups cannot rule the file out.
     open: u16,
     bytes: usize,
     keys: u64,
@@ -97,8 +97,8 @@ impl KeyFilter {
         KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), filters.into_iter().map(run).collect(), 0, 0)
     }
 
-    /// Builds a snapshot of the Bloom filters and sparse indexes of a store's sorted files (`runs`). `layout` refers to
-    /// each file by its index in `runs`. `dictionary_bytes` is the memory of their compression dictionaries.
+    /// Builds a snapshot of the Bloom filters and sparse indexes of a store's `runs`. `layout` refers to each file by
+    /// its index in `runs`. `dictionary_bytes` is the memory of their compression dictionaries.
     pub(crate) fn of_runs(
         layout: Arc<Layout>,
         runs: Box<[RunView]>,
@@ -108,7 +108,7 @@ impl KeyFilter {
         let mut open = 0;
         for (tokens, stack) in layout.columns() {
             let is_open = |slice: &usize| stack.iter().any(|run| runs[*run as usize].filter.is_open(*slice));
-            (slice_of(tokens.from)..=slice_of(tokens.to)).filter(is_open).for_each(|slice| open |= 1 << slice);
+            (slice_of(tokens.first.0)..=slice_of(tokens.last.0)).filter(is_open).for_each(|slice| open |= 1 << slice);
         }
         let fence_bytes = |run: &RunView| run.records.as_ref().map_or(0, |(fences, _)| fences.memory_bytes());
         let bytes =
@@ -130,8 +130,8 @@ impl KeyFilter {
         runs.filter(is_young).any(|run| run.may_have(token, &hash))
     }
 
-    /// True if Bloom filters cannot rule out `token`, because some sorted file has no filter in memory for that part of
-    /// the ring.
+    /// True if Bloom filters cannot rule out `token`, because some run has no filter in memory for that part of the
+    /// ring.
     pub fn is_open(&self, token: u128) -> bool {
         self.0.open & 1 << slice_of(token) != 0
     }
@@ -182,8 +182,7 @@ impl KeyFilter {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Returns the memory used by the Bloom filters, sparse indexes and block directories of all sorted files, in
-    /// bytes.
+    /// Returns the memory used by the Bloom filters, sparse indexes and block directories of all runs, in bytes.
     pub fn bytes(&self) -> usize {
         self.0.bytes
     }
@@ -194,7 +193,7 @@ impl KeyFilter {
     }
 
     /// Returns how many of the `2^vnode_bits` virtual nodes are not fully covered by Bloom filters. A virtual node is
-    /// counted if any sorted file lacks a filter for any part of it.
+    /// counted if any run lacks a filter for any part of it.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
         let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {
@@ -213,6 +212,7 @@ impl KeyFilter {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use rondo_protocol::ring::TokenRange;
     use xxhash_rust::xxh3::xxh3_128;
 
     fn tokens(keys: core::ops::Range<u64>) -> Vec<u128> {
@@ -270,7 +270,7 @@ mod tests {
     fn a_range_of_unknown_keys_is_let_through_and_its_neighbours_are_not() {
         let mut builder = FilterBuilder::default();
         builder.add(1);
-        builder.open(3 << 124, (5 << 124) - 1);
+        builder.open(TokenRange::new(3 << 124, (5 << 124) - 1));
         builder.add(5 << 124 | 8);
         let filter = KeyFilter::of_filters(vec![builder.finish(7)]);
         let is_open = [0, 1, 2, 3, 4, 5, 6].map(|slice: u128| filter.contains(slice << 124 | 12_345));

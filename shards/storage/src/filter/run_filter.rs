@@ -14,6 +14,7 @@ use core::fmt;
 use rkyv::rancor::Error;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Serialize};
+use rondo_protocol::ring::TokenRange;
 use self_cell::self_cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
@@ -27,17 +28,17 @@ const BITS_EACH: usize = 20;
 /// Sorted files with fewer keys than this get a more precise Bloom filter, with [`BITS_EACH_OF_FEW`] bits per key.
 /// Small files are numerous, so their false positives add up, and their filters take little memory.
 const MANY_KEYS: usize = 1 << 16;
-/// Bloom filter bits per key for a small sorted file. This gives a false positive rate of 1 in 14,000.
+/// Bloom filter bits per key for a small run. This gives a false positive rate of 1 in 14,000.
 const BITS_EACH_OF_FEW: usize = 28;
 
-/// Bloom filter bits per key for the oldest sorted file of a token range. This gives a false positive rate of 1 in 180.
+/// Bloom filter bits per key for the oldest run of a token range. This gives a false positive rate of 1 in 180.
 const BITS_EACH_OF_OLDEST: usize = 12;
 
 const MAGIC: [u8; 8] = *b"RONDOFIL";
 const VERSION: u16 = 1;
 pub(crate) const HEAD_BYTES: usize = 32;
 
-/// The serialized form of one sorted file's Bloom filter.
+/// The serialized form of one run's Bloom filter.
 #[derive(Archive, Serialize)]
 struct Content {
     /// The unique ID of the run that this filter belongs to. It distinguishes even runs with the same name.
@@ -192,8 +193,8 @@ fn sum(bytes: &[u8]) -> u64 {
     sum.digest()
 }
 
-/// Builds the Bloom filter of one sorted file. The filter has one part per slice of the token ring, and keys must be
-/// added slice by slice, in ascending order.
+/// Builds the Bloom filter of one run. The filter has one part per slice of the token ring, and keys must be added
+/// slice by slice, in ascending order.
 #[derive(Default)]
 pub(crate) struct FilterBuilder {
     /// The finished parts of the Bloom filter, one for each slice of the token ring so far.
@@ -217,10 +218,10 @@ impl FilterBuilder {
         self.hashes.push(hash_of(token));
     }
 
-    /// Declares that the file's keys between the tokens `from` and `to` are unknown. The Bloom filter then matches
+    /// Declares that the file's keys in `tokens` are unknown. The Bloom filter then matches
     /// every key in each slice of the ring that overlaps this range.
-    pub(crate) fn open(&mut self, from: u128, to: u128) {
-        for slice in slice_of(from)..=slice_of(to) {
+    pub(crate) fn open(&mut self, tokens: TokenRange) {
+        for slice in slice_of(tokens.first.0)..=slice_of(tokens.last.0) {
             self.reach(slice);
             self.is_open = true;
         }

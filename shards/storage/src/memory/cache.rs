@@ -14,6 +14,7 @@ use core::hash::{Hash, Hasher};
 use core::sync::atomic::{AtomicU32, AtomicU64};
 use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, OptionsBuilder, Weighter};
+use rondo_protocol::ring::TokenRange;
 use std::sync::Arc;
 
 /// The memory overhead of one cache entry, in bytes. It covers the entry's slab slot, list links and hash index slot,
@@ -213,8 +214,8 @@ impl ObjectCache {
 
     /// Removes the negative entries (those that record that a key does not exist) in the token `ranges`, which must be
     /// sorted. This scans the whole cache, unless the ranges are known to have no negative entries.
-    pub(crate) fn forget_absences(&mut self, ranges: &[(u128, u128)]) {
-        let stripes = |&(first, last): &(u128, u128)| stripe_of(first)..=stripe_of(last);
+    pub(crate) fn forget_absences(&mut self, ranges: &[TokenRange]) {
+        let stripes = |range: &TokenRange| stripe_of(range.first.0)..=stripe_of(range.last.0);
         if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {
             ranges.iter().for_each(|range| self.absences[stripes(range)].fill(false));
             let absences = self.absences.clone();
@@ -223,9 +224,9 @@ impl ObjectCache {
     }
 
     /// Removes all keys in these ranges, which are ascending and disjoint.
-    pub(crate) fn forget_ranges(&mut self, ranges: &[(u128, u128)]) {
-        let next_range = |token| ranges.get(ranges.partition_point(|(_, last)| *last < token));
-        self.retain(|token, _| next_range(token).is_none_or(|(first, _)| token < *first));
+    pub(crate) fn forget_ranges(&mut self, ranges: &[TokenRange]) {
+        let next_range = |token| ranges.get(ranges.partition_point(|range| range.last.0 < token));
+        self.retain(|token, _| next_range(token).is_none_or(|range| token < range.first.0));
     }
 
     fn retain(&mut self, stays: impl Fn(u128, &Known) -> bool) {

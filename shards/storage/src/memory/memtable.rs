@@ -17,6 +17,7 @@ use crate::record::Lsn;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use hashbrown::HashTable;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -253,20 +254,20 @@ impl Memtable {
     }
 
     /// The entries with tokens in `ranges`, in no particular order. `ranges` must be sorted and disjoint.
-    pub(crate) fn entries_in(&self, ranges: &[(u128, u128)]) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries_in(&self, ranges: &[TokenRange]) -> impl Iterator<Item = &Entry> {
         self.entries_for(ranges, None)
     }
 
     /// Returns the entries with tokens in `ranges`. If `keyspace` is given, most entries of other keyspaces are
     /// skipped, but some may still be returned.
-    pub(crate) fn entries_for(&self, ranges: &[(u128, u128)], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries_for(&self, ranges: &[TokenRange], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
         let wanted = keyspace.map_or(u64::MAX, keyspace_bit);
-        ranges.iter().flat_map(move |&(first, last)| {
-            let stripes =
-                (stripe_of(first)..=stripe_of(last)).filter(move |stripe| self.keyspaces[*stripe] & wanted != 0);
+        ranges.iter().flat_map(move |&range| {
+            let stripes = (stripe_of(range.first.0)..=stripe_of(range.last.0))
+                .filter(move |stripe| self.keyspaces[*stripe] & wanted != 0);
             stripes.flat_map(move |stripe| {
                 let linked = core::iter::successors(self.linked(self.stripes[stripe]), |entry| self.linked(entry.next));
-                linked.filter(move |entry| (first..=last).contains(&entry.token))
+                linked.filter(move |entry| range.contains(Token(entry.token)))
             })
         })
     }
@@ -349,9 +350,9 @@ mod tests {
         let mut table = Memtable::default();
         for object in ["first", "second"] {
             put(&mut table, 1, "key", object, 1);
-            let kept = table.entries[0].checksums();
+            let cached = table.entries[0].checksums();
             assert_eq!(
-                (kept.sum.swap(7, Ordering::Relaxed), kept.digest.swap(8, Ordering::Relaxed)),
+                (cached.sum.swap(7, Ordering::Relaxed), cached.digest.swap(8, Ordering::Relaxed)),
                 (0, 0),
                 "{object}"
             );
@@ -377,8 +378,9 @@ mod tests {
             (0..1000u128).map(|n| n.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835)).collect();
         tokens.iter().for_each(|&token| assert!(put(&mut table, token, "a", "", 1)));
         let ranges = [(0, 0), (1 << 100, 1 << 124), ((1 << 124) + 1, 1 << 126), (u128::MAX / 2, u128::MAX)];
+        let ranges = ranges.map(|(first, last)| TokenRange::new(first, last));
         let expected = |held: &[u128]| {
-            let is_within = |token: &u128| ranges.iter().any(|&(first, last)| (first..=last).contains(token));
+            let is_within = |token: &u128| ranges.iter().any(|range| range.contains(Token(*token)));
             held.iter().copied().filter(is_within).collect::<std::collections::BTreeSet<_>>()
         };
         for held in (0..=tokens.len()).rev() {

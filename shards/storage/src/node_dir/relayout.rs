@@ -26,6 +26,7 @@ use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::{Wound, WoundCause, Wounds};
 use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicU32, Ordering};
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -178,8 +179,8 @@ impl Source {
     }
 }
 
-/// Creates a new shard in `path` by hard-linking the sorted files of the old shards. `share` is the set of virtual
-/// nodes that the new shard owns.
+/// Creates a new shard in `path` by hard-linking the runs of the old shards. `share` is the set of virtual nodes that
+/// the new shard owns.
 fn link(
     sources: &[Source],
     share: Share,
@@ -193,8 +194,8 @@ fn link(
     let disk = open_disk(&store, keyring)?;
     for source in sources {
         let Some(common) = source.share.and(&share) else { continue };
-        // A sorted file's *position* orders it by age. Renumber this old shard's files so that they keep their order,
-        // and follow the files of the previous old shards.
+        // A run's *position* orders it by age. Renumber this old shard's files so that they keep their order, and
+        // follow the files of the previous old shards.
         let borders = source.runs.iter().flat_map(|run| [run.area.first - 1, run.area.last]);
         let borders: Vec<u32> = borders.collect::<BTreeSet<u32>>().into_iter().collect();
         let position = |border: u32| positions + borders.partition_point(|other| *other < border) as u32;
@@ -239,9 +240,9 @@ fn parts(wound: &Wound, share: Share) -> Vec<Wound> {
         // as outdated, so it needs no clipping.
         return vec![wound.clone()];
     }
-    let part = |(first, last): (u128, u128)| {
+    let part = |TokenRange { first: Token(first), last: Token(last) }| {
         let keys = wound.keys.filter(|_| first <= wound.from && wound.to <= last);
         Wound { from: first.max(wound.from), to: last.min(wound.to), keys, ..wound.clone() }
     };
-    share.ranges().filter(|(first, last)| wound.from <= *last && *first <= wound.to).map(part).collect()
+    share.ranges().filter(|range| wound.from <= range.last.0 && range.first.0 <= wound.to).map(part).collect()
 }

@@ -88,10 +88,10 @@ pub enum ColdStep {
 #[derive(Debug)]
 pub struct ColdGet {
     pub read: ColdRead,
-    /// A snapshot of the store's sorted files and their Bloom filters, taken when the lookup began.
+    /// A snapshot of the store's runs and their Bloom filters, taken when the lookup began.
     pub(crate) view: KeyFilter,
-    /// The index of the sorted file that is being read, among those that cover the key's token; 0 is the oldest. The
-    /// search goes from newest to oldest, so the index counts down.
+    /// The index of the run that is being read, among those that cover the key's token; 0 is the oldest. The search
+    /// goes from newest to oldest, so the index counts down.
     height: usize,
     window: Range<u64>,
     restarts: u8,

@@ -14,6 +14,7 @@ use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError};
 use crate::wounds::{Wound, Wounds};
 use bytes::Bytes;
+use rondo_protocol::ring::{Token, TokenRange};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A scan request: the token ranges to read, and the page limits.
@@ -21,8 +22,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Scan {
     /// Identifies the request for the caller; returned unchanged.
     pub tag: u64,
-    /// First and last token of each range; ascending and disjoint.
-    pub ranges: Vec<(u128, u128)>,
+    /// The token ranges; ascending and disjoint.
+    pub ranges: Vec<TokenRange>,
     /// True if the scan returns the objects, and not only their digests.
     pub whole: bool,
     /// If set, the scan returns only objects written after this LSN. Objects imported in bulk have no log record, and
@@ -93,17 +94,17 @@ impl Scanned {
     }
 
     /// The token ranges that this page covers, ascending.
-    pub(crate) fn covered(&self) -> Vec<(u128, u128)> {
-        let upto = self.upto.unwrap_or(u128::MAX);
-        let begun = self.scan.ranges.iter().take_while(|&&(first, _)| first <= upto);
-        begun.map(|&(first, last)| (first, last.min(upto))).collect()
+    pub(crate) fn covered(&self) -> Vec<TokenRange> {
+        let upto = Token(self.upto.unwrap_or(u128::MAX));
+        let begun = self.scan.ranges.iter().take_while(|range| range.first <= upto);
+        begun.map(|&range| TokenRange { last: range.last.min(upto), ..range }).collect()
     }
 
     /// True if the page may lack objects that the scan asks for, because `wounds` has a loss in its token ranges.
     pub fn has_loss(&self, wounds: &Wounds) -> bool {
         let is_asked_for = |wound: &&Wound| wound.cause.is_loss() && self.scan.wants(wound.upto);
         let overlaps =
-            |wound: &Wound| self.covered().iter().any(|&(first, last)| first <= wound.to && wound.from <= last);
+            |wound: &Wound| self.covered().iter().any(|range| range.first.0 <= wound.to && wound.from <= range.last.0);
         wounds.iter().filter(is_asked_for).any(overlaps)
     }
 
@@ -125,7 +126,9 @@ impl Scanned {
         let is_newer = |token: u128, routed: &[u8]| newer.binary_search_by(|entry| key_of(entry).cmp(&(token, routed)));
         self.unreadable.retain(|(token, routed)| is_newer(*token, routed).is_err());
         let what = "a stored object is damaged";
-        let wound = |&(token, _): &(u128, Bytes)| Wound::of_store((token, token), self.durable, Some(1), what, 0);
+        let wound = |&(token, _): &(u128, Bytes)| {
+            Wound::of_store(TokenRange::new(token, token), self.durable, Some(1), what, 0)
+        };
         self.wounds.extend(self.unreadable.iter().map(wound));
         let mut merged = Vec::with_capacity(self.entries.len() + newer.len());
         let mut stored = self.entries.into_iter().peekable();
@@ -183,14 +186,14 @@ fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<u128> {
 pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> Result<Scanned, SortedStoreError> {
     let mut page = Scanned { durable, ..Scanned::of_nothing(scan.clone()) };
     let mut left = scan.limits();
-    for &(first, last) in &scan.ranges {
+    for &range in &scan.ranges {
         if left.entries_max == 0 || left.bytes_max == 0 {
             return Ok(page);
         }
-        let listed = scan.keyspace.as_ref().and_then(|keyspace| store.catalogue()?.list(keyspace, first, last, left));
+        let listed = scan.keyspace.as_ref().and_then(|keyspace| store.catalogue()?.list(keyspace, range, left));
         let read = || match scan.since {
-            Some(since) => store.scan_since(first, last, left, scan.whole, since),
-            None => store.scan(first, last, left, scan.whole),
+            Some(since) => store.scan_since(range, left, scan.whole, since),
+            None => store.scan(range, left, scan.whole),
         };
         let mut found = listed.map_or_else(read, Ok)?;
         let bytes = found.entries.iter().map(ScanEntry::bytes).sum::<usize>();
@@ -210,7 +213,7 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         // Skip removed keys.
         page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some()));
         page.wounds.extend(found.gaps);
-        page.upto = Some(found.next.map_or(last, |next| next - 1));
+        page.upto = Some(found.next.map_or(range.last.0, |next| next - 1));
         if found.next.is_some() {
             return Ok(page);
         }

@@ -11,6 +11,7 @@ use crate::record::Lsn;
 use crate::sorted_store::SortedStore;
 use crate::wal::{SegmentId, WAL_DIR};
 use crate::wounds::{Wound, WoundCause, Wounds};
+use rondo_protocol::ring::TokenRange;
 
 pub(super) struct Directory {
     pub(super) manifest: Manifest,
@@ -143,7 +144,7 @@ async fn read_wounds<D: Disk>(
 /// Describes a data loss of unknown extent, as a `Wound` that covers the whole ring. Any record up to LSN `upto` may be
 /// missing.
 pub(super) fn everything(upto: Lsn, what: &str, unix_seconds: u64) -> Wound {
-    Wound { cause: WoundCause::ManifestLost, ..Wound::of_store((0, u128::MAX), upto, None, what, unix_seconds) }
+    Wound { cause: WoundCause::ManifestLost, ..Wound::of_store(TokenRange::ALL, upto, None, what, unix_seconds) }
 }
 
 /// Lists the IDs of the segments in the log's directory, parsed from their file names, in ascending order.

@@ -5,6 +5,7 @@ use crate::limits::LOST_RECORDS_MAX;
 use crate::record::{LogRecord, Lsn};
 use crate::wal::RecordHead;
 use crate::wounds::{Wound, WoundCause};
+use rondo_protocol::ring::TokenRange;
 use std::collections::HashMap;
 
 /// Identifies the key of a damaged record by the fields of its header: the token, and the length and checksum of the
@@ -48,7 +49,7 @@ impl Losses {
     }
 
     fn push_range(&mut self, upto: Lsn, cause: WoundCause, what: String) {
-        self.ranges.push(Wound { cause, ..Wound::of_store((0, u128::MAX), upto, None, &what, 0) });
+        self.ranges.push(Wound { cause, ..Wound::of_store(TokenRange::ALL, upto, None, &what, 0) });
     }
 
     /// Removes the key of `record` from the set of lost keys. The intact `record` overwrites the key, so the loss of an
@@ -69,7 +70,7 @@ impl Losses {
     pub(super) fn into_wounds(self, unix_seconds: u64) -> Vec<Wound> {
         let of_key = |((token, ..), (upto, what)): (LostKey, (Lsn, String))| Wound {
             cause: WoundCause::LogRot,
-            ..Wound::of_store((token, token), upto, Some(1), &what, 0)
+            ..Wound::of_store(TokenRange::new(token, token), upto, Some(1), &what, 0)
         };
         let keys = self.keys.into_iter().map(of_key);
         let mut wounds: Vec<Wound> = keys.chain(self.ranges).collect();

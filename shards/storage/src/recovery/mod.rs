@@ -20,7 +20,7 @@ mod settle;
 
 pub(crate) use directory::segment_ids;
 
-use crate::catalogue::{NamedValues, WHOLE_RING};
+use crate::catalogue::NamedValues;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::limits::{StoreLimits, WalLimits};
@@ -29,6 +29,7 @@ use crate::shard_store::ShardStore;
 use crate::sorted_store::{PageLimits, ScanPage, SortedStore};
 use crate::wal::WalPosition;
 use crate::wounds::Wound;
+use rondo_protocol::ring::TokenRange;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoverOptions {
@@ -126,7 +127,7 @@ pub async fn recover<D: Disk>(
     let mut on_disk = segments::find(disk, &directory, &options, &mut report).await?;
     let mut last_bytes = segments::drop_empty_end(disk, &mut on_disk, manifest, &mut report).await?;
     let one = PageLimits { entries_max: 1, bytes_max: 1 };
-    let is_empty = sorted.scan(0, u128::MAX, one, false)? == ScanPage::default();
+    let is_empty = sorted.scan(TokenRange::ALL, one, false)? == ScanPage::default();
     let mut store = ShardStore::new(options.store, options.vnode_bits, manifest.upto, manifest.hlc_bound, is_empty);
     store.add_wounds(directory.wounds.iter().cloned());
     let mut replay = replay::Replay::new(sorted, store, manifest, report);
@@ -156,7 +157,7 @@ pub async fn recover<D: Disk>(
     if let Some(store) = sorted.catalogue() {
         recovered.values = store.values();
         if recovered.report.has_lost() && !recovered.report.is_fresh {
-            store.doubt(&[WHOLE_RING]);
+            store.doubt(&[TokenRange::ALL]);
         }
     }
     Ok(recovered)

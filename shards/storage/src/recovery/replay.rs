@@ -88,7 +88,7 @@ impl<'a> Replay<'a> {
         self.report.segments += 1;
         self.is_damaged |= live.fault.is_some();
         if self.next < first {
-            self.lose_to(Lsn(first.0 - 1), WoundCause::LogGap, "the log has a gap there");
+            self.lose_before_segment(first, &live.path);
         }
         let mut reader = SegmentReader::new(bytes, &live.header);
         while reader.next_lsn() < limit
@@ -183,7 +183,7 @@ impl<'a> Replay<'a> {
             self.lose_unknown(WoundCause::LogEnd, &what);
         }
         if let Some(id) = on_disk.newest_marked.filter(|id| self.next <= id.first) {
-            self.lose_to(Lsn(id.first.0 - 1), WoundCause::LogGap, "the log has a gap there");
+            self.lose_before_segment(id.first, &id.path());
             self.lose_unknown(WoundCause::LogEnd, &format!("the records of {} are missing", id.path()));
         }
     }
@@ -193,7 +193,7 @@ impl<'a> Replay<'a> {
             self.report.records_skipped += u64::from(lsn <= self.upto);
             return;
         }
-        self.lose_to(Lsn(lsn.0 - 1), WoundCause::LogRot, "the log has a gap there");
+        self.lose_to(Lsn(lsn.0 - 1), WoundCause::LogRot, "the part of the log segment that held them is damaged");
         self.losses.heal(&record);
         self.store.replay(lsn, record);
         self.next = lsn.next();
@@ -209,6 +209,12 @@ impl<'a> Replay<'a> {
             self.losses.lose_range(self.next, last, cause, what);
             self.pass(last);
         }
+    }
+
+    /// Marks the records that were not found before the segment `path`, which starts at `first`, as lost.
+    fn lose_before_segment(&mut self, first: Lsn, path: &str) {
+        let what = format!("no readable log segment before {path} contains them");
+        self.lose_to(Lsn(first.0 - 1), WoundCause::LogGap, &what);
     }
 
     /// Notes that an unknown number of log records were lost. Skips every LSN that they could have had, so that none is

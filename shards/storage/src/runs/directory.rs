@@ -6,10 +6,11 @@ use super::indexes::index_files::run_of_index_file;
 use super::inventory::RunInventory;
 use super::layout::Layout;
 use super::merged::Source;
-use super::name::{NEW, RunName, Tokens};
+use super::name::{NEW, RunName};
 use super::run_set::{RunIndex, RunSet};
 use crate::disk::{StdDisk, run_ready};
 use crate::set_aside::{set_aside, unix_seconds};
+use rondo_protocol::ring::TokenRange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -18,11 +19,11 @@ use std::sync::Arc;
 
 /// Lists the live runs on `disk`, each with the token ranges in which compaction has not replaced it. Overlapping runs
 /// are ordered oldest first.
-pub(crate) fn live_runs<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
+pub(crate) fn live_runs<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<TokenRange>)>> {
     Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
 }
 
-fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Tokens>)> {
+fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<TokenRange>)> {
     names.sort_unstable_by_key(|name| (name.area.last, name.number));
     let live = Layout::of(&names, lost).live(names.len());
     names.into_iter().zip(live).filter(|(_, live)| !live.is_empty()).collect()

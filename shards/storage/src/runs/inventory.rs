@@ -16,7 +16,7 @@ use super::RunDisk;
 use super::compaction::replaced::Replaced;
 use super::file::run::Run;
 use super::layout::Layout;
-use super::name::{RunName, Tokens};
+use super::name::RunName;
 use super::side_file::{awaits_encryption, read_side_file, write_side_file};
 use super::state::StoreState;
 use crate::checked_json::{CheckedJson, Fault};
@@ -25,6 +25,7 @@ use crate::error::is_unreadable;
 use crate::label::Label;
 use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
+use rondo_protocol::ring::TokenRange;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -147,7 +148,7 @@ impl<D: RunDisk> InventoryFile<D> {
             Some(found) => found.label == label && !awaits_encryption(&home, FORMAT.name),
             None => is_usable && replaced.is_empty(),
         };
-        let is_piece = |name: &&String| RunName::parse(name).is_some_and(|name| name.area.tokens != Tokens::ALL);
+        let is_piece = |name: &&String| RunName::parse(name).is_some_and(|name| name.area.tokens != TokenRange::ALL);
         let pieces = || replaced.keys().filter(is_piece).map(|name| (name.clone(), None)).collect();
         let runs = found.map_or_else(pieces, |found| found.runs);
         Ok(InventoryFile { home, content: RunInventory { label, runs }, is_saved })

@@ -33,7 +33,8 @@
 //! `RunSet::with_run` asserts 1, 3 and 4 for each new run. The simulator's checker `runs` verifies that a piece changes
 //! no object (1, 4) and leaves no gap (3).
 
-use super::name::{Area, RunName, Tokens};
+use super::name::{Area, RunName};
+use rondo_protocol::ring::TokenRange;
 
 #[derive(Debug)]
 pub(crate) struct Layout {
@@ -48,7 +49,7 @@ impl Layout {
     /// lost run had replaced do not become live again, so a lost run leaves a gap in the result.
     pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
         let all: Vec<&RunName> = names.iter().chain(lost).collect();
-        let borders = all.iter().flat_map(|name| [name.area.tokens.from, name.area.tokens.to.wrapping_add(1)]);
+        let borders = all.iter().flat_map(|name| [name.area.tokens.first.0, name.area.tokens.last.0.wrapping_add(1)]);
         let mut starts: Vec<u128> = borders.chain([0]).collect();
         starts.sort_unstable();
         starts.dedup();
@@ -58,8 +59,8 @@ impl Layout {
         let mut stacks = vec![Vec::new(); starts.len()];
         for index in order {
             let Area { first, last, tokens } = *area(&index);
-            let columns = starts.partition_point(|start| *start < tokens.from)
-                ..starts.partition_point(|start| *start <= tokens.to);
+            let columns = starts.partition_point(|start| *start < tokens.first.0)
+                ..starts.partition_point(|start| *start <= tokens.last.0);
             for stack in &mut stacks[columns] {
                 stack.retain(|other| area(other).first < first || last < area(other).last);
                 stack.insert(stack.partition_point(|other| area(other).last <= last), index);
@@ -74,9 +75,13 @@ impl Layout {
         &self.stacks[self.starts.partition_point(|start| *start <= token) - 1]
     }
 
-    pub(crate) fn columns(&self) -> impl Iterator<Item = (Tokens, &[u32])> {
+    pub(crate) fn columns(&self) -> impl Iterator<Item = (TokenRange, &[u32])> {
         let ends = self.starts[1..].iter().map(|next| next - 1).chain([u128::MAX]);
-        self.starts.iter().zip(ends).zip(&self.stacks).map(|((&from, to), stack)| (Tokens { from, to }, &stack[..]))
+        self.starts
+            .iter()
+            .zip(ends)
+            .zip(&self.stacks)
+            .map(|((&from, to), stack)| (TokenRange::new(from, to), &stack[..]))
     }
 
     /// The maximum number of live runs that cover any one key.
@@ -85,13 +90,13 @@ impl Layout {
     }
 
     /// Returns, for each run, the token ranges in which it is live, in ascending order. `runs` is the number of runs.
-    pub(super) fn live(&self, runs: usize) -> Vec<Vec<Tokens>> {
-        let mut live = vec![Vec::<Tokens>::new(); runs];
+    pub(super) fn live(&self, runs: usize) -> Vec<Vec<TokenRange>> {
+        let mut live = vec![Vec::<TokenRange>::new(); runs];
         for (tokens, stack) in self.columns() {
             for &index in stack {
                 let ranges = &mut live[index as usize];
-                match ranges.last_mut().filter(|last| last.to + 1 == tokens.from) {
-                    Some(last) => last.to = tokens.to,
+                match ranges.last_mut().filter(|left| left.last.0 + 1 == tokens.first.0) {
+                    Some(left) => left.last = tokens.last,
                     None => ranges.push(tokens),
                 }
             }
@@ -113,10 +118,11 @@ impl Layout {
                     continue;
                 }
                 let continues = |(left, _): &&mut (Area, Option<u32>)| {
-                    (left.first, left.last, left.tokens.to.checked_add(1)) == (gap.first, gap.last, Some(tokens.from))
+                    (left.first, left.last, left.tokens.last.0.checked_add(1))
+                        == (gap.first, gap.last, Some(tokens.first.0))
                 };
                 match gaps.iter_mut().rev().find(continues) {
-                    Some((left, _)) => left.tokens.to = tokens.to,
+                    Some((left, _)) => left.tokens.last = tokens.last,
                     None => gaps.push((gap, next)),
                 }
             }
@@ -132,7 +138,7 @@ mod tests {
     const MAX: u128 = u128::MAX;
 
     fn name(first: u32, last: u32, number: u32, from: u128, to: u128) -> RunName {
-        RunName { area: Area { first, last, tokens: Tokens { from, to } }, number, shared: None }
+        RunName { area: Area { first, last, tokens: TokenRange::new(from, to) }, number, shared: None }
     }
 
     #[test]
@@ -141,7 +147,7 @@ mod tests {
         let layout = Layout::of(&names, &[]);
         assert_eq!([99, 100, 200].map(|token| layout.stack(token)), [&[3, 2][..], &[4, 2], &[0, 1, 2]]);
         let live = layout.live(names.len());
-        assert_eq!((&live[0][..], &live[2][..]), (&[Tokens { from: 200, to: MAX }][..], &[Tokens::ALL][..]));
+        assert_eq!((&live[0][..], &live[2][..]), (&[TokenRange::new(200, MAX)][..], &[TokenRange::ALL][..]));
         assert_eq!((layout.depth(), layout.gaps(|index| names[index as usize].area, 3)), (3, Vec::new()));
     }
 

@@ -5,12 +5,12 @@ use super::file::format::{entries, read_entry};
 use super::file::read_ahead::ReadAhead;
 use super::file::record::{Entry, Record};
 use super::file::run::Run;
-use super::name::Tokens;
 use crate::keys::token_at;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::cmp::Reverse;
 use core::ops::Range;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use std::sync::Arc;
 /// An input of a merge: a run, and the token ranges to read from it, in ascending order.
 pub(crate) struct Source<D: RunDisk> {
     pub(crate) run: Arc<Run<D>>,
-    pub(crate) tokens: Vec<Tokens>,
+    pub(crate) tokens: Vec<TokenRange>,
 }
 
 #[cfg(any(test, feature = "testing"))]
 impl<D: RunDisk> Source<D> {
     pub(crate) fn whole(run: Arc<Run<D>>) -> Source<D> {
-        Source { run, tokens: vec![Tokens::ALL] }
+        Source { run, tokens: vec![TokenRange::ALL] }
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) struct Ahead {
 struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
     /// The token ranges still to read, in reverse order.
-    ranges: Vec<Tokens>,
+    ranges: Vec<TokenRange>,
     /// The blocks of this file's key index that remain to be loaded for the token range being read, as block numbers.
     stretches: Range<usize>,
     summary: Bytes,
@@ -115,14 +115,14 @@ pub(crate) struct Merged<D: RunDisk> {
 
 impl<D: RunDisk> Reader<D> {
     /// Loads block number `stretch` of the run's key index, and limits the read-ahead to the token range `range`.
-    fn load(&mut self, stretch: usize, range: Tokens) -> io::Result<()> {
+    fn load(&mut self, stretch: usize, range: TokenRange) -> io::Result<()> {
         let (last, behind) = (self.stretches.end - 1, self.run.stretches().get(self.stretches.end));
         self.buffers.0.stop_at(behind.map(|behind| behind.summary_at));
         (self.summary, self.at) = (self.run.summary(stretch, &mut self.buffers.0)?, 0);
         // Stop read-ahead where the records of the token range end. The exact offset is known only once the range's
         // last index block is loaded.
         self.buffers.1.stop_at(if stretch == last {
-            let beyond = entries(&self.summary).find(|(key, _)| range.to < token_at(key));
+            let beyond = entries(&self.summary).find(|(key, _)| range.last.0 < token_at(key));
             beyond.map(|(_, entry)| entry.spot.offset).or(behind.map(|behind| behind.records_at))
         } else {
             Some(self.run.stretches()[last].records_at)
@@ -154,7 +154,7 @@ impl<D: RunDisk> Merged<D> {
             Reader { run, ranges, stretches, summary: Bytes::new(), at: 0, buffers }
         };
         let readers: Vec<Reader<D>> = sources.into_iter().map(open).collect();
-        let first = |(index, reader): (usize, &Reader<D>)| Some((reader.ranges.last()?.from, index));
+        let first = |(index, reader): (usize, &Reader<D>)| Some((reader.ranges.last()?.first.0, index));
         let mut waiting: Vec<(u128, usize)> = readers.iter().enumerate().filter_map(first).collect();
         waiting.sort_unstable_by_key(|waiting| Reverse(*waiting));
         Merged {
@@ -195,7 +195,7 @@ impl<D: RunDisk> Merged<D> {
             while let Some((key, entry, bytes)) = read_entry(&reader.summary[reader.at..]) {
                 reader.at += bytes;
                 let token = token_at(key);
-                if range.contains(token) {
+                if range.contains(Token(token)) {
                     self.heads.push((Reverse((token, reader.summary.slice_ref(key))), index, entry));
                     return Ok(());
                 }

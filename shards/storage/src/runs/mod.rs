@@ -60,7 +60,7 @@ pub(crate) use indexes::index_files::index_files;
 pub(crate) use inventory::missing_runs;
 pub(crate) use layout::Layout;
 pub(crate) use merged::{Merged, Newest, Source};
-pub(crate) use name::{Area, RunName, Shared, Tokens};
+pub(crate) use name::{Area, RunName, Shared};
 pub use rate_limit::device::SharedDevice;
 pub(crate) use rate_limit::device::SpareThrottle;
 pub use rate_limit::device_load::{DeviceLoad, DeviceMeter, DeviceOperation};

@@ -16,43 +16,12 @@
 use super::share::Share;
 use crate::record::Lsn;
 use core::fmt;
+use rondo_protocol::ring::TokenRange;
 
 /// The name prefix of files that are still being written.
 pub(super) const NEW: &str = "new-";
 /// The file name prefix of runs.
 pub(super) const PREFIX: &str = "run-";
-
-/// A range of tokens, both ends included.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Tokens {
-    pub(crate) from: u128,
-    pub(crate) to: u128,
-}
-
-impl Tokens {
-    pub(crate) const ALL: Tokens = Tokens { from: 0, to: u128::MAX };
-
-    pub(crate) fn contains(self, token: u128) -> bool {
-        self.from <= token && token <= self.to
-    }
-
-    /// Returns the intersection of two token ranges, or `None` if they do not overlap.
-    pub(crate) fn and(self, other: Tokens) -> Option<Tokens> {
-        let (from, to) = (self.from.max(other.from), self.to.min(other.to));
-        (from <= to).then_some(Tokens { from, to })
-    }
-
-    /// Returns the parts of this range that are not covered by `ranges`, which must be sorted and disjoint.
-    pub(crate) fn without(self, ranges: &[Tokens]) -> Vec<Tokens> {
-        let (mut rest, mut from) = (Vec::new(), Some(self.from));
-        for range in ranges.iter().filter_map(|range| range.and(self)) {
-            rest.extend(from.filter(|from| *from < range.from).map(|from| Tokens { from, to: range.from - 1 }));
-            from = range.to.checked_add(1);
-        }
-        rest.extend(from.filter(|from| *from <= self.to).map(|from| Tokens { from, to: self.to }));
-        rest
-    }
-}
 
 /// The data that a run or a merge covers: a token range and an age range. Age is measured in *positions*, the sequence
 /// numbers of checkpoints.
@@ -62,13 +31,13 @@ pub(crate) struct Area {
     /// order the runs by age.
     pub(crate) first: u32,
     pub(crate) last: u32,
-    pub(crate) tokens: Tokens,
+    pub(crate) tokens: TokenRange,
 }
 
 impl Area {
     /// Returns the area that a single checkpoint covers: all tokens, and only the checkpoint number `position`.
     pub(crate) fn at(position: u32) -> Area {
-        Area { first: position, last: position, tokens: Tokens::ALL }
+        Area { first: position, last: position, tokens: TokenRange::ALL }
     }
 }
 
@@ -99,7 +68,7 @@ impl fmt::Display for RunName {
         if let Some(Shared { share: Share { vnode_bits, of, rest }, upto }) = self.shared {
             write!(f, "-{vnode_bits:02x}-{of:05x}-{rest:05x}-{:016x}", upto.0)?;
         }
-        if tokens == Tokens::ALL { Ok(()) } else { write!(f, ".{:032x}-{:032x}", tokens.from, tokens.to) }
+        if tokens == TokenRange::ALL { Ok(()) } else { write!(f, ".{:032x}-{:032x}", tokens.first.0, tokens.last.0) }
     }
 }
 
@@ -113,10 +82,10 @@ impl RunName {
     /// Parses a file name. Returns `None` if it is not the name of a run.
     pub(crate) fn parse(name: &str) -> Option<RunName> {
         let (numbers, tokens) = match name.split_once('.') {
-            None => (name, Tokens::ALL),
+            None => (name, TokenRange::ALL),
             Some((numbers, tokens)) => {
                 let (from, to) = tokens.split_once('-')?;
-                (numbers, Tokens { from: u128::from_str_radix(from, 16).ok()?, to: u128::from_str_radix(to, 16).ok()? })
+                (numbers, TokenRange::new(u128::from_str_radix(from, 16).ok()?, u128::from_str_radix(to, 16).ok()?))
             }
         };
         let numbers = numbers.strip_prefix(PREFIX)?.split('-').map(|number| u64::from_str_radix(number, 16));
@@ -134,7 +103,7 @@ impl RunName {
         // Check that the parsed name formats back to the input. This rejects extra fields, and numbers that the casts
         // truncated.
         let is_canonical = run.to_string() == name;
-        (is_canonical && 0 < area.first && area.first <= area.last && tokens.from <= tokens.to).then_some(run)
+        (is_canonical && 0 < area.first && area.first <= area.last && tokens.first <= tokens.last).then_some(run)
     }
 }
 
@@ -145,7 +114,7 @@ mod tests {
     #[test]
     fn names_are_parsed_back_and_other_files_are_not_taken_for_runs() {
         let shared = Some(Shared { share: Share::of_shard(10, 3, 5), upto: Lsn(1 << 40) });
-        let piece = Area { first: 2, last: 4, tokens: Tokens { from: 7, to: 1 << 100 } };
+        let piece = Area { first: 2, last: 4, tokens: TokenRange::new(7, 1 << 100) };
         for (area, shared) in [(Area::at(3), None), (Area::at(3), shared), (piece, None), (piece, shared)] {
             let name = RunName { area, number: 9, shared };
             assert_eq!(RunName::parse(&name.to_string()), Some(name));
@@ -163,12 +132,5 @@ mod tests {
         ] {
             assert_eq!(RunName::parse(foreign), None, "{foreign}");
         }
-    }
-
-    #[test]
-    fn a_range_without_others_keeps_what_is_between_them() {
-        let ranges = |ends: &[(u128, u128)]| ends.iter().map(|&(from, to)| Tokens { from, to }).collect::<Vec<_>>();
-        assert_eq!(Tokens::ALL.without(&ranges(&[(0, 4), (5, 6), (9, u128::MAX)])), ranges(&[(7, 8)]));
-        assert_eq!(Tokens { from: 3, to: 9 }.without(&ranges(&[(0, 1), (5, 5)])), ranges(&[(3, 4), (6, 9)]));
     }
 }

@@ -2,7 +2,6 @@
 
 use super::RunDisk;
 use super::merged::{Ahead, Buffers, Merged, Source};
-use super::name::Tokens;
 use super::state::StoreState;
 use crate::limits::{
     SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_RECORD_BYTES, SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED,
@@ -11,6 +10,7 @@ use crate::panics::lock;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
@@ -45,7 +45,7 @@ impl<D: RunDisk> StoreState<D> {
     fn read_page(
         &self,
         buffers: &PageBuffers,
-        tokens: Tokens,
+        tokens: TokenRange,
         since: Option<Lsn>,
         first_record_bytes: usize,
         read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<u128>>,
@@ -54,9 +54,9 @@ impl<D: RunDisk> StoreState<D> {
         let run_set = self.run_set();
         let parts = run_set.parts.iter().enumerate();
         let parts = parts.filter(|(_, part)| part.counts_in(tokens) && since < Some(part.run.footer().upto));
-        if tokens.from == tokens.to {
+        if tokens.first == tokens.last {
             // Repair asks for single keys that a replica lacks. The filters rule out nearly all runs.
-            let parts = parts.filter(|(index, _)| run_set.view.may_have(*index, tokens.from));
+            let parts = parts.filter(|(index, _)| run_set.view.may_have(*index, tokens.first.0));
             return read(&mut Merged::new(parts.map(|(_, part)| part.source(&[tokens])), 0));
         }
         let sources: Vec<Source<D>> = parts.map(|(_, part)| part.source(&[tokens])).collect();
@@ -77,7 +77,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn scan(
         &self,
         buffers: &PageBuffers,
-        tokens: Tokens,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Option<Lsn>,
@@ -126,7 +126,7 @@ impl<D: RunDisk> StoreState<D> {
             }
             // Report only the unreadable token ranges that begin within this page. The merge reads ahead, so it may
             // have found later ones.
-            page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.to)).collect();
+            page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.last.0)).collect();
             Ok(next)
         })?;
         Ok(page)
@@ -136,7 +136,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn export(
         &self,
         buffers: &PageBuffers,
-        tokens: Tokens,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> io::Result<(Bytes, Option<u128>)> {

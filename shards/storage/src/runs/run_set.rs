@@ -7,11 +7,12 @@ use super::indexes::fences::Fences;
 use super::indexes::residency::Residency;
 use super::layout::Layout;
 use super::merged::Source;
-use super::name::{Area, RunName, Tokens};
+use super::name::{Area, RunName};
 use crate::filter::{KeyFilter, RunFilter, RunView};
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
 use crate::runs::RunHandle;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,20 +42,20 @@ impl RunIndex {
 pub(super) struct Part<D: RunDisk> {
     pub(super) run: Arc<Run<D>>,
     /// The token ranges in which compaction has not replaced this run. Sorted, and never empty.
-    pub(super) live: Vec<Tokens>,
+    pub(super) live: Vec<TokenRange>,
     pub(super) index: RunIndex,
 }
 
 impl<D: RunDisk> Part<D> {
     /// True if this run is still live, that is, not replaced by compaction, for any token in `tokens`.
-    pub(super) fn counts_in(&self, tokens: Tokens) -> bool {
-        let next = self.live.get(self.live.partition_point(|live| live.to < tokens.from));
-        next.is_some_and(|live| live.from <= tokens.to)
+    pub(super) fn counts_in(&self, tokens: TokenRange) -> bool {
+        let next = self.live.get(self.live.partition_point(|live| live.last < tokens.first));
+        next.is_some_and(|live| live.first <= tokens.last)
     }
 
     /// Predicts the token ranges in which this run stays live once a new run is added. `area` is the age and token
     /// range of the new run.
-    fn live_after(&self, area: Area) -> Vec<Tokens> {
+    fn live_after(&self, area: Area) -> Vec<TokenRange> {
         let own = self.run.name.area;
         if own.first < area.first || area.last < own.last {
             return self.live.clone();
@@ -64,8 +65,9 @@ impl<D: RunDisk> Part<D> {
 
     /// Returns this run as an input for a k-way merge. The input is limited to those parts of `ranges` in which the run
     /// is live. `ranges` must be sorted.
-    pub(super) fn source(&self, ranges: &[Tokens]) -> Source<D> {
-        let within = |range: &Tokens| self.live.iter().filter_map(|live| live.and(*range)).collect::<Vec<_>>();
+    pub(super) fn source(&self, ranges: &[TokenRange]) -> Source<D> {
+        let within =
+            |range: &TokenRange| self.live.iter().filter_map(|live| live.intersection(*range)).collect::<Vec<_>>();
         Source { run: self.run.clone(), tokens: ranges.iter().flat_map(within).collect() }
     }
 }
@@ -150,7 +152,7 @@ impl<D: RunDisk> RunSet<D> {
 
     /// Returns the token ranges in which compaction has not replaced the run `name`. Empty if that run is not in the
     /// set.
-    fn live_tokens(&self, name: RunName) -> &[Tokens] {
+    fn live_tokens(&self, name: RunName) -> &[TokenRange] {
         let order = |name: RunName| (name.area.last, name.number);
         match self.parts.binary_search_by_key(&order(name), |part| order(part.run.name)) {
             Ok(index) => &self.parts[index].live,

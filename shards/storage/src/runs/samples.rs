@@ -7,13 +7,13 @@ use super::file::record;
 use super::file::record::{Codec, Entry, Kind, Spot, write_record};
 use super::indexes::outline::{Outline, OutlineBuilder};
 pub(crate) use super::inventory::{FORMAT as INVENTORY, RunInventory};
-use super::name::Tokens;
 use crate::filter::{FILTER_HEAD_BYTES, FilterBuilder, KeyFilter, RunFilter, seal};
 use crate::limits::{DictionaryLimits, OBJECT_BYTES_MAX};
 use crate::purge::Purgeable;
 use crate::record::Lsn;
 use bytes::Bytes;
 use rkyv::util::AlignedVec;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::LazyLock;
 
 /// Returns an encoded sample run footer, with a value in every field.
@@ -102,7 +102,7 @@ pub(crate) fn read_compressed_object(frame: &[u8]) -> Option<Vec<u8>> {
 pub(crate) fn filter() -> Vec<u8> {
     let mut filter = FilterBuilder::default();
     (0..40).for_each(|key| filter.add((key << 64) | (key * 0x9E37_79B9_7F4A_7C15)));
-    filter.open(9 << 124, 9 << 124 | 1);
+    filter.open(TokenRange::new(9 << 124, 9 << 124 | 1));
     filter.finish(7).encoded().expect("it is known").to_vec()
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns an encoded sample outline, with a few fences and purge-time buckets.
 pub(crate) fn outline() -> Vec<u8> {
-    let mut outline = OutlineBuilder::new(Tokens { from: 1 << 100, to: 9 << 100 });
+    let mut outline = OutlineBuilder::new(TokenRange::new(1 << 100, 9 << 100));
     for key in 1..=9 {
         let spot = Spot { kind: Kind::Object, bytes: 3000, offset: 1096 + 3000 * key };
         outline
@@ -146,7 +146,7 @@ pub(crate) fn outline_checksum_at(bytes: &[u8]) -> Option<usize> {
 /// yields an empty byte range.
 pub(crate) fn read_outline(bytes: &[u8]) -> Option<Vec<u8>> {
     let outline = Outline::decode(bytes).ok()?;
-    let Tokens { from, to } = outline.fences.tokens;
+    let TokenRange { first: Token(from), last: Token(to) } = outline.fences.tokens;
     let windows = [from, from.midpoint(to), to].map(|token| outline.fences.thinned(1).window(token));
     assert!(windows.iter().flatten().all(|window| !window.is_empty()), "{windows:?}");
     Some(outline.encode())

@@ -7,6 +7,7 @@
 use super::file::format::{entries, write_entry};
 use crate::keys::token_at;
 use crate::planted::{StorageBug, is_planted};
+use rondo_protocol::ring::TokenRange;
 
 /// The shard that stores a token.
 pub(crate) fn shard_of(token: u128, vnode_bits: u8, shards: u16) -> u16 {
@@ -50,11 +51,13 @@ impl Share {
         Some(Share { of, rest, ..*self })
     }
 
-    /// Returns the token range of each virtual node in this set, as its first and last token.
-    pub(crate) fn ranges(&self) -> impl Iterator<Item = (u128, u128)> {
+    /// Returns the token range of each virtual node in this set.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = TokenRange> {
         let shift = u128::BITS - u32::from(self.vnode_bits);
         let vnodes = (self.rest..1 << self.vnode_bits).step_by(self.of as usize);
-        vnodes.map(move |vnode| (u128::from(vnode) << shift, (u128::from(vnode) << shift) | ((1 << shift) - 1)))
+        vnodes.map(move |vnode| {
+            TokenRange::new(u128::from(vnode) << shift, (u128::from(vnode) << shift) | ((1 << shift) - 1))
+        })
     }
 
     /// Filters the encoded key index `summary`, keeping only the entries whose tokens fall into this set of virtual
@@ -84,6 +87,6 @@ mod tests {
             assert_eq!(found.map_or_else(Vec::new, own), common, "{one:?}, {other:?}");
             assert_eq!(found.map_or(0, |share| share.ranges().count()), common.len());
         }
-        assert_eq!(of_shard(0, 1).ranges().last(), Some((1023 << 118, u128::MAX)));
+        assert_eq!(of_shard(0, 1).ranges().last(), Some(TokenRange::new(1023 << 118, u128::MAX)));
     }
 }

@@ -7,7 +7,7 @@ use super::compression::{CompressedBytes, CompressionSettings};
 use super::directory::remove_old_index;
 use super::file::record::Kind;
 use super::file::writer::RunWriter;
-use super::name::{RunName, Tokens};
+use super::name::RunName;
 use super::pages::PageBuffers;
 use super::rate_limit::device::{SharedDevice, Unpaid};
 use super::rate_limit::pace::DeviceWork;
@@ -30,6 +30,7 @@ use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::Ordering;
 use core::time::Duration;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -140,7 +141,7 @@ impl<D: RunDisk> RunStore<D> {
     /// Returns the live runs as inputs for a k-way merge, which a backup reads.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sources(&self) -> Vec<super::Source<D>> {
-        self.state.run_set().parts.iter().map(|part| part.source(&[Tokens::ALL])).collect()
+        self.state.run_set().parts.iter().map(|part| part.source(&[TokenRange::ALL])).collect()
     }
 
     /// Does one step of compaction.
@@ -216,7 +217,7 @@ impl<D: RunDisk> RunStore<D> {
 
     fn page(
         &self,
-        tokens: Tokens,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Option<Lsn>,
@@ -253,29 +254,26 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         Ok(record.map(|record| Stored { object: Bytes::copy_from_slice(&record.object()), lsn: record.lsn() }))
     }
 
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        self.page(Tokens { from: first, to: last }, limits, whole, None)
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        self.page(tokens, limits, whole, None)
     }
 
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        self.page(Tokens { from: first, to: last }, limits, whole, Some(since))
+        self.page(tokens, limits, whole, Some(since))
     }
 
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        let tokens = Tokens { from: first, to: last };
         self.state.export(&self.buffers, tokens, bytes_max, keep).map_err(|error| self.failed(&error))
     }
 
@@ -298,8 +296,8 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         })
     }
 
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
-        let ranges = ranges.iter().map(|&(from, to)| Tokens { from, to }).collect();
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
+        let ranges = ranges.to_vec();
         self.task(move |state| state.drop_ranges(ranges))
     }
 
@@ -344,7 +342,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     /// whole token range is reported.
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is missing, was replaced, or has a damaged header and footer";
-        let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
+        let wound = |tokens, upto| Wound::of_store(tokens, upto, None, what, unix_seconds());
         let lost = self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto));
         let unreadable = lock(&self.state.unreadable);
         lost.chain(unreadable.iter().filter(|(_, is_recorded)| !is_recorded).map(|(gap, _)| gap.clone())).collect()
@@ -359,7 +357,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         let sum = |of: &dyn Fn(&Part<D>) -> u64| run_set.parts.iter().map(of).sum::<u64>();
         // Estimate a file's live bytes by applying the live fraction of its records to the whole file size.
         let live_bytes = |Part { run, .. }: &Part<D>| {
-            (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / run.record_bytes() as f64) as u64
+            (run.file_bytes() as f64 * run.weight(TokenRange::ALL, 0).live as f64 / run.record_bytes() as f64) as u64
         };
         StoreSizes {
             disk_bytes: sum(&|part| part.run.file_bytes() - part.run.usage().punched_bytes),

@@ -9,7 +9,7 @@ use super::compaction::merge::{copy_record, records_of};
 use super::file::record::{Codec, Kind, Record, damaged, key_of, length_of, read_record};
 use super::file::writer::RunWriter;
 use super::merged::Merged;
-use super::name::{Area, Tokens};
+use super::name::Area;
 use super::run_set::RunSet;
 use super::state::{Placement, StoreState};
 use crate::keys::token_at;
@@ -17,6 +17,7 @@ use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
 use crate::sorted_store::Accept;
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::io;
 
 /// The temporary name of the file that is written when a token range is imported or dropped.
@@ -27,7 +28,7 @@ const ATTEMPTS_MAX: usize = 16;
 
 /// Returns the lowest and the highest token in the output of [`crate::SortedStore::export`]. Validates only the record
 /// lengths.
-pub fn token_span(chunks: &[Bytes]) -> Option<(u128, u128)> {
+pub fn token_span(chunks: &[Bytes]) -> Option<TokenRange> {
     let tokens = chunks.iter().flat_map(|chunk| {
         let mut rest = &chunk[..];
         core::iter::from_fn(move || {
@@ -36,7 +37,8 @@ pub fn token_span(chunks: &[Bytes]) -> Option<(u128, u128)> {
         })
     });
     tokens.fold(None, |span, token| {
-        Some(span.map_or((token, token), |(from, to): (u128, u128)| (from.min(token), to.max(token))))
+        let TokenRange { first, last } = span.unwrap_or(TokenRange::new(token, token));
+        Some(TokenRange::new(first.0.min(token), last.0.max(token)))
     })
 }
 
@@ -66,7 +68,7 @@ impl<D: RunDisk> StoreState<D> {
     /// sorted by key.
     pub(super) fn import(&self, records: &[Record]) -> io::Result<()> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(()) };
-        let tokens = Tokens { from: token_at(first.key()), to: token_at(last.key()) };
+        let tokens = TokenRange::new(token_at(first.key()), token_at(last.key()));
         let bytes = records.iter().map(|record| record.bytes().len() as u64).sum::<u64>();
         if !self.has_room(2 * bytes) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
@@ -100,22 +102,23 @@ impl<D: RunDisk> StoreState<D> {
     }
 
     /// Drops all records with tokens in `ranges`.
-    pub(super) fn drop_ranges(&self, mut ranges: Vec<Tokens>) -> io::Result<()> {
+    pub(super) fn drop_ranges(&self, mut ranges: Vec<TokenRange>) -> io::Result<()> {
         ranges.sort_unstable();
         let (ranges, run_set) = (disjoint(ranges), self.run_set());
-        let mut groups: Vec<(Tokens, u64)> = Vec::new();
+        let mut groups: Vec<(TokenRange, u64)> = Vec::new();
         for range in ranges.iter().filter(|range| has_records(&run_set, **range)) {
             // Rewrite nearby ranges together, because copying the few records between them is cheaper than creating
             // another file.
-            let between =
-                groups.last().and_then(|(group, _)| Tokens { from: group.to + 1, to: range.from - 1 }.and(Tokens::ALL));
+            let between = groups.last().and_then(|(group, _)| {
+                TokenRange::new(group.last.0 + 1, range.first.0 - 1).intersection(TokenRange::ALL)
+            });
             let more = between.map_or(0, |between| stored_bytes(&run_set, between));
-            let may_join = |(_, kept): &&mut (Tokens, u64)| {
+            let may_join = |(_, kept): &&mut (TokenRange, u64)| {
                 more == 0
                     || !self.is_full() && more <= self.limits.small_run_bytes() && *kept <= self.limits.piece_bytes / 2
             };
             match groups.last_mut().filter(may_join) {
-                Some((group, kept)) => (group.to, *kept) = (range.to, *kept + more),
+                Some((group, kept)) => (group.last, *kept) = (range.last, *kept + more),
                 None => groups.push((*range, 0)),
             }
         }
@@ -125,7 +128,7 @@ impl<D: RunDisk> StoreState<D> {
 
     /// Rewrites the token range `tokens` as a single run. Existing records survive only if they are within `kept`. The
     /// `imported` records are added, unless their key already has an object.
-    fn rewrite(&self, tokens: Tokens, kept: &[Tokens], imported: &[Record]) -> io::Result<()> {
+    fn rewrite(&self, tokens: TokenRange, kept: &[TokenRange], imported: &[Record]) -> io::Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();
             if !run_set.gaps().is_empty() {
@@ -167,22 +170,22 @@ fn join<D: RunDisk>(mut stored: Merged<D>, imported: &[Record], writer: &mut Run
 }
 
 /// Estimates the total size in bytes of the stored records in the token range `tokens`.
-fn stored_bytes<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> u64 {
+fn stored_bytes<D: RunDisk>(run_set: &RunSet<D>, tokens: TokenRange) -> u64 {
     run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.run.weight(tokens, 0).total()).sum()
 }
 
 /// True if the runs may have a record in the token range `tokens`. False means that they certainly have none.
-fn has_records<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> bool {
+fn has_records<D: RunDisk>(run_set: &RunSet<D>, tokens: TokenRange) -> bool {
     let sources = run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.source(&[tokens]));
     let mut merged = Merged::new(sources, 0);
     !matches!(merged.next(), Ok(None)) || !merged.gaps.is_empty()
 }
 
 /// Merges the overlapping ranges of a sorted list.
-fn disjoint(mut ranges: Vec<Tokens>) -> Vec<Tokens> {
-    ranges.dedup_by(|next, last| {
-        let overlaps = next.from <= last.to;
-        last.to = if overlaps { last.to.max(next.to) } else { last.to };
+fn disjoint(mut ranges: Vec<TokenRange>) -> Vec<TokenRange> {
+    ranges.dedup_by(|next, previous| {
+        let overlaps = next.first <= previous.last;
+        previous.last = if overlaps { previous.last.max(next.last) } else { previous.last };
         overlaps
     });
     ranges

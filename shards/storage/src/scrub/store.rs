@@ -8,12 +8,13 @@ use crate::keys::{split_stored_key, token_at};
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
 use crate::runs::{
-    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, Tokens, entries, live_runs, look, missing_runs,
+    Kind, ReadAhead, Run, RunDisk, SharedDevice, Source, SpareThrottle, entries, live_runs, look, missing_runs,
 };
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::STORE_DIR;
 use crate::wounds::{Wound, Wounds};
 use core::sync::atomic::{AtomicBool, Ordering};
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -69,7 +70,7 @@ pub fn check_shard_store(
             run.keep_whole();
             let live = live_runs(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
             let mut check = StretchCheck::new(&run, path.join(name.to_string()));
-            let stretches = |tokens: Tokens| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
+            let stretches = |tokens: TokenRange| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
             for (stretch, tokens) in live.into_iter().flatten().flat_map(stretches) {
                 if is_cancelled.load(Ordering::Acquire) {
                     return Ok(());
@@ -94,7 +95,7 @@ pub fn check_shard_store(
 /// True if the store has a record of `key` newer than `lsn`. Damage to the record at `lsn` is then harmless, because
 /// compaction will drop that record.
 fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
-    let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
+    let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(Token(token_at(key))));
     let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);
     look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
 }
@@ -121,7 +122,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
     pub(crate) fn check(
         &mut self,
         stretch: usize,
-        tokens: Tokens,
+        tokens: TokenRange,
         found: &mut Scrubbed,
         is_replaced: &dyn Fn(&[u8], Lsn) -> bool,
     ) -> io::Result<()> {
@@ -136,7 +137,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             }
             summary => summary?,
         };
-        for (key, entry) in entries(&summary).filter(|(key, _)| tokens.contains(token_at(key))) {
+        for (key, entry) in entries(&summary).filter(|(key, _)| tokens.contains(Token(token_at(key)))) {
             found.objects += 1;
             found.bytes += u64::from(entry.spot.bytes);
             let what = match run.read(key, entry.spot, &mut self.records) {
@@ -152,7 +153,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             let (offset, key) = (entry.spot.offset, routed.escape_ascii());
             found.note(format!("{file} at byte {offset}: token {token:032x}, key {key}"), what);
             let what = "a stored object is damaged";
-            found.wounds.push(Wound::of_store((token, token), entry.lsn, Some(1), what, unix_seconds()));
+            found.wounds.push(Wound::of_store(TokenRange::new(token, token), entry.lsn, Some(1), what, unix_seconds()));
         }
         Ok(())
     }

@@ -3,11 +3,12 @@
 
 use super::ShardStore;
 use super::checkpoint::Frozen;
+use rondo_protocol::ring::TokenRange;
 
 /// True if one of the sorted `ranges` contains `token`.
 #[inline]
-pub(super) fn covers(ranges: &[(u128, u128)], token: u128) -> bool {
-    ranges.get(ranges.partition_point(|(_, last)| *last < token)).is_some_and(|(first, _)| *first <= token)
+pub(super) fn covers(ranges: &[TokenRange], token: u128) -> bool {
+    ranges.get(ranges.partition_point(|range| range.last.0 < token)).is_some_and(|range| range.first.0 <= token)
 }
 
 impl ShardStore {
@@ -16,7 +17,7 @@ impl ShardStore {
     /// The sorted store's objects for these tokens are outdated, and must not be exported to another replica. The newer
     /// write could be a delete whose tombstone the other replicas have already purged. Exporting the old object would
     /// then bring back a deleted value.
-    pub fn tokens_in_memory(&self, range: (u128, u128)) -> Vec<u128> {
+    pub fn tokens_in_memory(&self, range: TokenRange) -> Vec<u128> {
         let ranges = [range];
         let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
         let mut tokens: Vec<u128> =
@@ -27,7 +28,7 @@ impl ShardStore {
 
     /// Records that a bulk import into the token ranges `ranges` has started. The ranges must be ascending and
     /// disjoint.
-    pub fn begin_import(&mut self, ranges: Vec<(u128, u128)>) {
+    pub fn begin_import(&mut self, ranges: Vec<TokenRange>) {
         (self.sorted_is_empty, self.importing) = (false, ranges);
     }
 
@@ -39,7 +40,7 @@ impl ShardStore {
     }
 
     /// Evicts from memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
-    pub fn dropped(&mut self, ranges: &[(u128, u128)]) {
+    pub fn dropped(&mut self, ranges: &[TokenRange]) {
         self.cache.forget_ranges(ranges);
         self.drop_settling_table();
     }

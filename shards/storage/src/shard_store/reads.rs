@@ -14,6 +14,7 @@ use crate::record::Lsn;
 use crate::sorted_store::{SortedStoreError, Stored};
 use crate::wounds::Wounds;
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ pub struct MemoryHit<'a> {
     pub found: ReadResult,
     /// The slots in which the object's checksum and digest are cached. `None` if the lookup was answered without a
     /// memtable or cache entry.
-    pub kept: Option<CachedChecksums<'a>>,
+    pub checksums: Option<CachedChecksums<'a>>,
 }
 
 impl ReadResult {
@@ -73,7 +74,7 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> ReadRes
 }
 
 /// True if a bulk write in progress, which bypasses the log and the memtables, may add an object with this token.
-fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[(u128, u128)], token: u128) -> bool {
+fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[TokenRange], token: u128) -> bool {
     ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token)) || bulk::covers(importing, token)
 }
 
@@ -90,23 +91,26 @@ impl ShardStore {
     /// be followed by a disk read.
     #[inline]
     pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<ReadResult> {
-        self.present(token, routed).map(|present| present.found)
+        self.in_memory_with_checksums(token, routed).map(|hit| hit.found)
     }
 
     /// Like `in_memory`, but also returns the object's cached checksum and digest.
     #[inline]
-    pub fn present(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
+    pub fn in_memory_with_checksums(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(entry) = newest(&self.active, &self.frozen, &key) {
             self.stats.memtable_hits_total += 1;
-            return Some(MemoryHit { found: deliver(entry, self.check, &self.wounds), kept: Some(entry.checksums()) });
+            return Some(MemoryHit {
+                found: deliver(entry, self.check, &self.wounds),
+                checksums: Some(entry.checksums()),
+            });
         }
         if let Some(known) = self.cache.get(&key) {
             self.stats.cache_hits_total += 1;
             // Pass `false` for `is_doubtful`: an object is never cached if a newer version of it may have been lost.
             return Some(MemoryHit {
                 found: ReadResult::of(known.object.clone(), Lsn(0), false),
-                kept: Some(CachedChecksums { sum: &known.sum, digest: &known.digest }),
+                checksums: Some(CachedChecksums { sum: &known.sum, digest: &known.digest }),
             });
         }
         let is_denied = !self.filter.contains(token) && !is_ingesting(&self.ingest_table, &self.importing, token);
@@ -114,7 +118,7 @@ impl ShardStore {
             self.stats.filter_denied_total += u64::from(is_denied && !self.sorted_is_empty);
             return Some(MemoryHit {
                 found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
-                kept: None,
+                checksums: None,
             });
         }
         None

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 /// The name of the sorted store's directory inside the shard's directory.
 pub const STORE_DIR: &str = "runs";
 
-/// The storage engine for the [`crate::catalogue`], the index of key names. The objects themselves are always stored in
-/// runs. After a change of engine, the catalogue can therefore be rebuilt from them.
+/// The storage engine for the [`crate::catalogue`]. The objects themselves are always stored in runs. After a change of
+/// engine, the catalogue can therefore be rebuilt from them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {

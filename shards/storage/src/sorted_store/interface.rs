@@ -9,6 +9,7 @@ use crate::record::Lsn;
 use crate::runs::{CompressedBytes, CompressionSettings};
 use crate::wounds::Wound;
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,16 +24,15 @@ pub type Accept = Box<dyn FnMut(u128, &[u8], &Bytes) -> bool + Send>;
 pub trait SortedStore: Send {
     /// Reads the object of a key. Returns `None` if the key is absent or removed.
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
-    /// Returns one page of the entries with tokens in `first..=last`. Entries with the same token are never split
+    /// Returns one page of the entries in `tokens`. Entries with the same token are never split
     /// across pages. If `whole` is true, the entries include their objects. If it is false, damaged objects may go
     /// unnoticed.
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
     /// Like [`SortedStore::scan`], but returns only entries written after the LSN `since`. Skips the files that hold
     /// only older entries.
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
@@ -42,8 +42,7 @@ pub trait SortedStore: Send {
     /// which `keep` returns false.
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError>;
@@ -51,9 +50,9 @@ pub trait SortedStore: Send {
     /// The task verifies each record, and fails if one is damaged. It imports the records for which `accept` returns
     /// true, given their token, routed key and object.
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
-    /// Returns a closure that removes all entries in these inclusive token ranges, without reading them. Run it in the
+    /// Returns a closure that removes all entries in these token ranges, without reading them. Run it in the
     /// same way as the closure that `checkpoint` returns.
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask;
     /// Starts writing a frozen memtable, whose entries replace older ones. A removal is kept as an entry without an
     /// object.
     ///
@@ -76,7 +75,7 @@ pub trait SortedStore: Send {
     /// The last LSN of the last successful checkpoint; `Lsn(0)` if there was none.
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError>;
     /// Allows the store to purge deleted and expired objects up to the given time. An object qualifies if its
-    /// [`ScanEntry::purge_at`] is at or before that time.
+    /// [`crate::ScanEntry::purge_at`] is at or before that time.
     fn set_horizon(&mut self, _horizon: u64) {}
     /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
     /// within the little that is still free.

@@ -6,6 +6,7 @@ use crate::record::Lsn;
 use crate::runs::{Merged, Run, RunDisk, RunName, RunStore, Source};
 use crate::sorted_store::{SortedStore, Stored};
 use crate::wounds::Wounds;
+use rondo_protocol::ring::Token;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -55,7 +56,7 @@ impl<D: RunDisk> BackupChain<D> {
 pub fn locate<D: RunDisk>(store: &RunStore<D>, token: u128, routed: &[u8]) -> Option<(String, u64)> {
     let key = crate::sorted_store::stored_key(token, routed);
     let mut counting =
-        store.sources().into_iter().rev().filter(|source| source.tokens.iter().any(|live| live.contains(token)));
+        store.sources().into_iter().rev().filter(|source| source.tokens.iter().any(|live| live.contains(Token(token))));
     let (name, entry) = counting.find_map(|Source { run, .. }| Some((run.name, run.find(&key).ok()??)))?;
     (entry.spot.kind == crate::runs::Kind::Object).then(|| (name.to_string(), entry.spot.offset))
 }

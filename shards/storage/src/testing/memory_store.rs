@@ -12,6 +12,7 @@ use crate::sorted_store::{
     Accept, FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
 };
 use bytes::Bytes;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
@@ -138,10 +139,12 @@ impl SortedStore for MemorySortedStore {
         Ok(kept.object.clone().map(|object| Stored { object, lsn: kept.lsn }))
     }
 
-    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+    fn scan(&self, tokens: TokenRange, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         let (mut page, mut bytes, mut reached) = (ScanPage::default(), 0, None);
-        for (key, kept) in self.seen.range(stored_key(first, b"")..) {
-            let Some((token, routed)) = split_stored_key(key).filter(|(token, _)| *token <= last) else { break };
+        for (key, kept) in self.seen.range(stored_key(tokens.first.0, b"")..) {
+            let Some((token, routed)) = split_stored_key(key).filter(|(token, _)| *token <= tokens.last.0) else {
+                break;
+            };
             let is_full = limits.entries_max <= page.entries.len() + page.unreadable.len() || limits.bytes_max <= bytes;
             if reached.replace(token) != Some(token) && is_full {
                 page.next = Some(token);
@@ -162,25 +165,23 @@ impl SortedStore for MemorySortedStore {
 
     fn scan_since(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         limits: PageLimits,
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        let mut page = self.scan(first, last, limits, whole)?;
+        let mut page = self.scan(tokens, limits, whole)?;
         page.entries.retain(|entry| since < entry.lsn);
         Ok(page)
     }
 
     fn export(
         &self,
-        first: u128,
-        last: u128,
+        tokens: TokenRange,
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        let page = self.scan(first, last, PageLimits { entries_max: usize::MAX, bytes_max: bytes_max.max(1) }, true)?;
+        let page = self.scan(tokens, PageLimits { entries_max: usize::MAX, bytes_max: bytes_max.max(1) }, true)?;
         let mut records = Vec::new();
         for ScanEntry { token, routed, object, lsn, .. } in page.entries {
             if let Some(object) = object.filter(|_| keep(token, &routed)) {
@@ -203,9 +204,8 @@ impl SortedStore for MemorySortedStore {
         self.ingest(&super::table_of(entries, Lsn(0)))
     }
 
-    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
-        let stays =
-            |key: &Vec<u8>, _: &mut Kept| !ranges.iter().any(|&(first, last)| (first..=last).contains(&token_at(key)));
+    fn drop_ranges(&mut self, ranges: &[TokenRange]) -> FlushTask {
+        let stays = |key: &Vec<u8>, _: &mut Kept| !ranges.iter().any(|range| range.contains(Token(token_at(key))));
         self.seen.retain(stays);
         let mut platter = lock(&self.platter);
         platter.durable.retain(stays);

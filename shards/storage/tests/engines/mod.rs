@@ -1,6 +1,7 @@
 //! Test fixtures: stores with each engine, and shared helpers.
 use crate::keyring;
 use bytes::Bytes;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::purged_at;
 use rondo_storage::testing::table_of;
@@ -105,7 +106,7 @@ pub fn all_entries(store: &dyn SortedStore) -> Vec<ScanEntry> {
     let (mut from, mut entries) = (0, Vec::new());
     loop {
         let limits = PageLimits { entries_max: 100, bytes_max: 1 << 20 };
-        let page = store.scan(from, u128::MAX, limits, true).expect("scanned");
+        let page = store.scan(TokenRange::new(from, u128::MAX), limits, true).expect("scanned");
         assert!(page.unreadable.is_empty() && page.gaps.is_empty(), "{:?} {:?}", page.unreadable, page.gaps);
         entries.extend(page.entries);
         let Some(next) = page.next else { return entries };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::ring::TokenRange;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::BackupChain;
 use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Wound};
@@ -14,7 +15,7 @@ pub type Content = BTreeMap<(u128, Bytes), Bytes>;
 
 /// The objects of a store that can be read, without those that may be purged at `horizon`.
 pub fn content(store: &dyn SortedStore, horizon: u64) -> Content {
-    let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
+    let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     let entries = page.expect("reads of the simulated disk do not fail").entries.into_iter();
     let entries = entries.filter(|entry| !(1..=horizon).contains(&entry.purge_at));
     entries.filter_map(|ScanEntry { token, routed, object, .. }| Some(((token, routed), object?))).collect()
@@ -34,7 +35,7 @@ pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> 
 
 /// Checks that the key indexes have the digests of the plain objects, which repair compares between replicas.
 pub fn check_digests(store: &dyn SortedStore, content: &Content) -> Result<(), String> {
-    let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, false);
+    let page = store.scan(TokenRange::ALL, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, false);
     for ScanEntry { token, routed, digest, .. } in page.expect("reads of the simulated disk do not fail").entries {
         let key = (token, routed);
         if content.get(&key).is_some_and(|object| digest != Some(EncodedObject::from_checked(object.clone()).digest()))

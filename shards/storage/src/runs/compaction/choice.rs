@@ -9,7 +9,8 @@
 
 use super::usage::Weight;
 use crate::limits::RunLimits;
-use crate::runs::name::{Area, Tokens};
+use crate::runs::name::Area;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeSet;
 
 /// The maximum number of input runs that a merge reads at the same time, that is, for any one token. This bounds
@@ -79,7 +80,7 @@ struct Layer {
 /// range.
 pub(in crate::runs) fn due_merges(
     segments: &[Segment],
-    weigh: impl Fn(usize, Tokens) -> Weight,
+    weigh: impl Fn(usize, TokenRange) -> Weight,
     limits: &RunLimits,
     is_full: bool,
 ) -> Vec<Merge> {
@@ -136,9 +137,9 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
 
 /// Groups the runs that overlap `tokens` by age, and returns the groups (*layers*) oldest first. Each run holds the
 /// data of consecutive checkpoints. Runs whose checkpoint ranges overlap form one layer.
-fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
+fn layers_of(segments: &[Segment], tokens: TokenRange, weigh: impl Fn(usize, TokenRange) -> Weight) -> Vec<Layer> {
     let mut within: Vec<&Segment> =
-        segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
+        segments.iter().filter(|segment| segment.area.tokens.intersection(tokens).is_some()).collect();
     within.sort_unstable_by_key(|segment| (segment.area.first, segment.area.last, segment.run));
     within.dedup_by_key(|segment| segment.run);
     // `chains` is used to compute the current layer's depth: the most runs that can hold the same key. Such runs form a
@@ -193,7 +194,7 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
 /// - One candidate is at least half garbage.
 /// - About a third of the whole stack is garbage.
 /// - There are several candidates, and all are empty.
-fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
+fn spent(stack: &[Layer], tokens: TokenRange) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;
     let joins = |layer: &&Layer| {
@@ -203,7 +204,7 @@ fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let window = &stack[stack.len() - stack.iter().rev().take_while(joins).count()..];
     let dead = || window.iter().filter(|layer| 0 < layer.weight.dead);
     // Vary the garbage threshold by token range, so that the ranges do not all become due at the same time.
-    let percent = 30 + xxhash_rust::xxh3::xxh3_64(&tokens.to.to_le_bytes()) % 8;
+    let percent = 30 + xxhash_rust::xxh3::xxh3_64(&tokens.last.0.to_le_bytes()) % 8;
     let is_due = dead().any(|layer| is_dead(layer.weight, 50))
         || dead().next().is_some() && is_dead(stack.iter().map(|layer| layer.weight).sum(), percent)
         || 1 < window.len() && window.iter().all(|layer| layer.weight.total() == 0);
@@ -265,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_dead_piece_is_rewritten_without_the_wider_runs_above_it() {
-        let piece = |from, to| Area { first: 1, last: 9, tokens: Tokens { from, to } };
+        let piece = |from, to| Area { first: 1, last: 9, tokens: TokenRange::new(from, to) };
         let runs = [(piece(0, 99), 200, 200), (piece(100, u128::MAX), 4000, 0), (Area::at(10), 30, 0)];
         assert_eq!(due(&runs, false), [piece(0, 99)]);
     }

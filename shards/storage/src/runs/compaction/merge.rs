@@ -11,10 +11,11 @@ use crate::runs::file::record::Kind;
 use crate::runs::file::writer::RunWriter;
 use crate::runs::lookup::Lookup;
 use crate::runs::merged::{Merged, Newest};
-use crate::runs::name::{Area, Tokens};
+use crate::runs::name::Area;
 use crate::runs::run_set::RunSet;
 use crate::runs::state::{Placement, StoreState};
 use rondo_protocol::probe::{self, Probe};
+use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
 
 /// The temporary name of a compaction's output file while it is being written.
@@ -23,7 +24,7 @@ const NEW_MERGE: &str = "new-merge";
 /// Chooses the token at which a compaction ends its current output file. It prefers boundaries aligned to a power of
 /// two, such as those between virtual nodes. Later compactions then split at the same tokens.
 struct Cut {
-    tokens: Tokens,
+    tokens: TokenRange,
     /// True once the last token of the output file has been chosen. The choice is made when the file is half full, and
     /// is aligned to a power of two.
     is_planned: bool,
@@ -34,13 +35,13 @@ impl Cut {
     /// file. `fill` is how full the file would be with the next record, where 1 means full.
     fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
-        if 1.0 < fill && token <= self.tokens.to {
-            self.tokens.to = last | ((1 << (last ^ token).ilog2()) - 1);
+        if 1.0 < fill && token <= self.tokens.last.0 {
+            self.tokens.last.0 = last | ((1 << (last ^ token).ilog2()) - 1);
         } else if 0.5 < fill && !core::mem::replace(&mut self.is_planned, true) {
-            let width = 1 << (token - self.tokens.from).ilog2();
-            self.tokens.to = self.tokens.to.min(token | (width - 1));
+            let width = 1 << (token - self.tokens.first.0).ilog2();
+            self.tokens.last.0 = self.tokens.last.0.min(token | (width - 1));
         }
-        self.tokens.to < token
+        self.tokens.last.0 < token
     }
 }
 
@@ -92,7 +93,7 @@ impl<D: RunDisk> StoreState<D> {
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 }
             }
-            merged.gaps.retain(|gap| gap.from <= cut.tokens.to);
+            merged.gaps.retain(|gap| gap.from <= cut.tokens.last.0);
             self.check_recorded(&merged.gaps)?;
             // `CutLeavesGap` is a bug that tests inject. With it, the output file claims the merge's whole token range,
             // even the part beyond its last record.
@@ -104,7 +105,8 @@ impl<D: RunDisk> StoreState<D> {
             if piece.is_some() {
                 // The merge has replaced the unreadable data in this token range, so forget the losses recorded for it.
                 // Any later damage there must be reported as a new loss.
-                lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
+                lock(&self.unreadable)
+                    .retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(Token(gap.to)));
             } else {
                 probe::reach(Probe::MergeOvertaken);
             }
@@ -158,14 +160,14 @@ mod tests {
 
     /// The end of a piece that begins at `from` and takes `capacity` of the records with these tokens.
     fn end_of(from: u128, tokens: impl Iterator<Item = u128>, capacity: f64) -> u128 {
-        let (mut cut, mut last) = (Cut { tokens: Tokens { from, to: u128::MAX }, is_planned: false }, None);
+        let (mut cut, mut last) = (Cut { tokens: TokenRange::new(from, u128::MAX), is_planned: false }, None);
         for (count, token) in (1..).zip(tokens) {
             if cut.is_before(token, last, f64::from(count) / capacity) {
                 break;
             }
             last = Some(token);
         }
-        cut.tokens.to
+        cut.tokens.last.0
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub(super) mod usage;
 
 use super::RunDisk;
 use super::compression::CompressionSettings;
-use super::name::{Area, Tokens};
+use super::name::Area;
 use super::run_set::RunSet;
 use super::state::StoreState;
 use crate::disk::DiskFile;
@@ -25,6 +25,7 @@ use choice::{Merge, Reason, Segment, due_merges};
 use core::sync::atomic::Ordering;
 use pressure::{FULL_SPEED, pressure};
 use rondo_protocol::probe::{self, Probe};
+use rondo_protocol::ring::TokenRange;
 use room::{Fit, fit};
 use std::io;
 
@@ -99,7 +100,7 @@ impl<D: RunDisk> StoreState<D> {
     /// Measures how far compaction is behind, which determines its speed. See [`pressure()`].
     pub(super) fn pressure(&self, run_set: &RunSet<D>) -> f64 {
         let horizon = self.horizon.load(Ordering::Relaxed);
-        let weight = run_set.parts.iter().map(|part| part.run.weight(Tokens::ALL, horizon)).sum();
+        let weight = run_set.parts.iter().map(|part| part.run.weight(TokenRange::ALL, horizon)).sum();
         pressure(run_set.layout.depth(), weight, &self.limits)
     }
 }

@@ -10,10 +10,10 @@ use crate::panics::lock;
 use crate::runs::RunDisk;
 use crate::runs::lookup::Lookup;
 use crate::runs::merged::Merged;
-use crate::runs::name::Tokens;
 use crate::runs::run_set::{Part, RunSet};
 use crate::runs::side_file::{read_side_file, write_side_file};
 use crate::runs::state::StoreState;
+use rondo_protocol::ring::TokenRange;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -54,7 +54,7 @@ impl<D: RunDisk> StoreState<D> {
         // On a full disk every byte matters, so look up all records instead of a sample.
         let records = (footer.directory_at - footer.summary_at) / INDEX_ENTRY_BYTES;
         let each = if self.is_full() { 1 } else { (records / SAMPLE_RECORDS).max(1) };
-        let mut merged = Merged::new([part.source(&[Tokens::ALL])], MERGE_AHEAD_BYTES);
+        let mut merged = Merged::new([part.source(&[TokenRange::ALL])], MERGE_AHEAD_BYTES);
         let (mut lookup, mut own_bytes) = (Lookup::new(run_set), 0);
         while let Some(newest) = merged.next()? {
             own_bytes += u64::from(newest.entry.spot.bytes);

@@ -7,8 +7,8 @@ use crate::runs::RunDisk;
 use crate::runs::file::format::entries;
 use crate::runs::file::read_ahead::ReadAhead;
 use crate::runs::file::run::Run;
-use crate::runs::name::Tokens;
 use core::ops::Range;
+use rondo_protocol::ring::TokenRange;
 use std::io;
 
 const PAGE: u64 = PAGE_BYTES as u64;
@@ -17,7 +17,7 @@ const PAGE: u64 = PAGE_BYTES as u64;
 pub(in crate::runs) struct Usage {
     /// The token ranges in which compaction has not replaced this run. Each comes with the byte range of its records in
     /// the file.
-    extents: Vec<(Tokens, Range<u64>)>,
+    extents: Vec<(TokenRange, Range<u64>)>,
     /// The estimated bytes of this run's records that newer runs have superseded.
     pub(in crate::runs) dead_bytes: u64,
     /// True once this run is included in the garbage estimates. The records that it overwrites have then been added to
@@ -25,12 +25,12 @@ pub(in crate::runs) struct Usage {
     pub(in crate::runs) is_counted: bool,
     /// The token ranges whose records are still on disk. The rest of the file's records have been freed by punching
     /// holes.
-    unpunched: Vec<Tokens>,
+    unpunched: Vec<TokenRange>,
     pub(in crate::runs) punched_bytes: u64,
 }
 
 impl Usage {
-    pub(in crate::runs) fn whole(tokens: Tokens, records: Range<u64>) -> Usage {
+    pub(in crate::runs) fn whole(tokens: TokenRange, records: Range<u64>) -> Usage {
         let (extents, unpunched) = (vec![(tokens, records)], vec![tokens]);
         Usage { extents, dead_bytes: 0, is_counted: false, unpunched, punched_bytes: 0 }
     }
@@ -68,7 +68,7 @@ impl<D: RunDisk> Run<D> {
     /// Updates the space accounting of this run after compaction has replaced part of it. `live` lists the remaining
     /// token ranges, whose byte ranges are looked up. The garbage estimate shrinks in proportion, assuming that garbage
     /// is evenly distributed.
-    pub(in crate::runs) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
+    pub(in crate::runs) fn measure(&self, live: &[TokenRange]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();
         let before = usage.bytes();
@@ -77,9 +77,9 @@ impl<D: RunDisk> Run<D> {
         Ok(())
     }
 
-    fn extents_of(&self, live: &[Tokens]) -> io::Result<Vec<(Tokens, Range<u64>)>> {
+    fn extents_of(&self, live: &[TokenRange]) -> io::Result<Vec<(TokenRange, Range<u64>)>> {
         let known = self.usage().extents.clone();
-        let extent = |tokens: &Tokens| match known.binary_search_by_key(tokens, |(tokens, _)| *tokens) {
+        let extent = |tokens: &TokenRange| match known.binary_search_by_key(tokens, |(tokens, _)| *tokens) {
             Ok(at) => Ok(known[at].clone()),
             Err(_) => self.records_of(*tokens).map(|records| (*tokens, records)),
         };
@@ -88,7 +88,7 @@ impl<D: RunDisk> Run<D> {
 
     /// Returns the byte range in the file that holds the records within `tokens`. The range is slightly too wide if a
     /// block of the key index is damaged.
-    fn records_of(&self, tokens: Tokens) -> io::Result<Range<u64>> {
+    fn records_of(&self, tokens: TokenRange) -> io::Result<Range<u64>> {
         let stretches = self.stretches_in(tokens);
         if stretches.is_empty() {
             return Ok(PAGE..PAGE);
@@ -101,8 +101,8 @@ impl<D: RunDisk> Run<D> {
             let found = entries(&summary).find(|(key, _)| is_wanted(token_at(key)));
             io::Result::Ok(found.map_or(self.records_at(at + 1), |(_, entry)| entry.spot.offset))
         };
-        let start = first_offset(stretches.start, &|token| tokens.from <= token, stretches.start)?;
-        Ok(start..first_offset(stretches.end - 1, &|token| tokens.to < token, stretches.end)?)
+        let start = first_offset(stretches.start, &|token| tokens.first.0 <= token, stretches.start)?;
+        Ok(start..first_offset(stretches.end - 1, &|token| tokens.last.0 < token, stretches.end)?)
     }
 
     fn records_at(&self, stretch: usize) -> u64 {
@@ -112,22 +112,22 @@ impl<D: RunDisk> Run<D> {
     /// Estimates the file offset of the record with this token, by interpolating within its block of keys.
     fn estimate_offset(&self, token: u128) -> u64 {
         let Some(at) = self.stretch_of(token) else { return PAGE };
-        let (Tokens { from, to }, start) = (self.tokens_of(at), self.records_at(at));
-        let part = ((token - from) as f64 / (to.saturating_sub(from) as f64).max(1.0)).min(1.0);
+        let (TokenRange { first, last }, start) = (self.tokens_of(at), self.records_at(at));
+        let part = ((token - first.0) as f64 / (last.0.saturating_sub(first.0) as f64).max(1.0)).min(1.0);
         start + (part * self.records_at(at + 1).saturating_sub(start) as f64) as u64
     }
 
     /// Estimates the live bytes and the garbage bytes of this run within `tokens`. Ignores token ranges that compaction
     /// has already replaced.
-    pub(in crate::runs) fn weight(&self, tokens: Tokens, horizon: u64) -> Weight {
+    pub(in crate::runs) fn weight(&self, tokens: TokenRange, horizon: u64) -> Weight {
         let usage = self.usage();
-        let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.to < tokens.from)..];
-        let bytes_of = |(extent, records): &(Tokens, Range<u64>)| {
-            let start = if tokens.from <= extent.from { records.start } else { self.estimate_offset(tokens.from) };
-            let end = if extent.to <= tokens.to { records.end } else { self.estimate_offset(tokens.to) };
+        let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.last < tokens.first)..];
+        let bytes_of = |(extent, records): &(TokenRange, Range<u64>)| {
+            let start = if tokens.first <= extent.first { records.start } else { self.estimate_offset(tokens.first.0) };
+            let end = if extent.last <= tokens.last { records.end } else { self.estimate_offset(tokens.last.0) };
             end.min(records.end).saturating_sub(start.max(records.start))
         };
-        let bytes: u64 = extents.iter().take_while(|(extent, _)| extent.from <= tokens.to).map(bytes_of).sum();
+        let bytes: u64 = extents.iter().take_while(|(extent, _)| extent.first <= tokens.last).map(bytes_of).sum();
         // Round the purgeable bytes up to whole pages. The next line compares them with the size of the file's records
         // section, which is padded to a page boundary.
         let purgeable = self.expiry().map_or(0, |expiry| expiry.due(horizon).bytes).next_multiple_of(PAGE);
@@ -150,7 +150,7 @@ impl<D: RunDisk> Run<D> {
 
     /// Frees disk space by punching holes over the records and key index entries outside the token ranges `live`. The
     /// caller must ensure that no reader still needs that data. `after_step` may pause between two steps of a large hole.
-    pub(in crate::runs) fn punch(&self, live: &[Tokens], after_step: &dyn Fn() -> bool) -> io::Result<()> {
+    pub(in crate::runs) fn punch(&self, live: &[TokenRange], after_step: &dyn Fn() -> bool) -> io::Result<()> {
         if self.usage().unpunched == live || self.stretches().is_empty() {
             return Ok(());
         }

@@ -17,13 +17,14 @@ use crate::runs::compression::{DictionaryTable, RunSurvey};
 use crate::runs::indexes::expiry::Expiry;
 use crate::runs::indexes::fences::FENCE_BYTES;
 use crate::runs::indexes::outline::Outline;
-use crate::runs::name::{RunName, Shared, Tokens};
+use crate::runs::name::{RunName, Shared};
 use crate::runs::{RunDisk, RunHandle};
 use crate::set_aside::unix_seconds;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::ops::Range;
 use core::sync::atomic::{AtomicUsize, Ordering};
+use rondo_protocol::ring::TokenRange;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -216,14 +217,14 @@ impl<D: RunDisk> Run<D> {
     }
 
     /// The indexes of the summary blocks (stretches) that overlap `tokens`.
-    pub(crate) fn stretches_in(&self, tokens: Tokens) -> Range<usize> {
-        self.stretch_of(tokens.from).unwrap_or(0)..self.stretch_of(tokens.to).map_or(0, |last| last + 1)
+    pub(crate) fn stretches_in(&self, tokens: TokenRange) -> Range<usize> {
+        self.stretch_of(tokens.first.0).unwrap_or(0)..self.stretch_of(tokens.last.0).map_or(0, |last| last + 1)
     }
 
     /// Returns the token range that block number `at` of the key index covers.
-    pub(crate) fn tokens_of(&self, at: usize) -> Tokens {
-        let to = self.stretches.get(at + 1).map_or(self.name.area.tokens.to, |next| next.token - 1);
-        Tokens { from: self.stretches[at].token, to }
+    pub(crate) fn tokens_of(&self, at: usize) -> TokenRange {
+        let to = self.stretches.get(at + 1).map_or(self.name.area.tokens.last.0, |next| next.token - 1);
+        TokenRange::new(self.stretches[at].token, to)
     }
 
     /// Reads block number `at` of the file's key index. If several shards share the file, keeps only this shard's
@@ -257,9 +258,9 @@ impl<D: RunDisk> Run<D> {
 
     /// Reports the unreadable key index block `at` as lost data. The returned `Wound` covers the part of `tokens` in
     /// that block, because the missing keys are unknown.
-    pub(crate) fn lost_stretch(&self, at: usize, tokens: Tokens, error: &io::Error) -> Wound {
-        let Tokens { from, to } = self.tokens_of(at).and(tokens).unwrap_or(tokens);
-        Wound::of_store((from, to), self.footer.upto, None, &format!("{}: {error}", self.label), unix_seconds())
+    pub(crate) fn lost_stretch(&self, at: usize, tokens: TokenRange, error: &io::Error) -> Wound {
+        let lost = self.tokens_of(at).intersection(tokens).unwrap_or(tokens);
+        Wound::of_store(lost, self.footer.upto, None, &format!("{}: {error}", self.label), unix_seconds())
     }
 
     fn summary_of_records(&self, stretch: &Stretch) -> io::Result<Bytes> {

@@ -16,8 +16,8 @@ use crate::record::Lsn;
 use crate::runs::RunDisk;
 use crate::runs::compression::{Compressor, DictionaryTable};
 use crate::runs::indexes::outline::{Outline, OutlineBuilder};
-use crate::runs::name::Tokens;
 use crate::runs::side_file::remove_file;
+use rondo_protocol::ring::TokenRange;
 use std::io;
 
 /// The default size of one disk write, in bytes. A get that queues behind a write of this size waits about a millisecond.
@@ -260,7 +260,7 @@ impl<D: RunDisk> RunWriter<D> {
             run_ready(self.file.sync_data())?;
         }
         let from = self.stretches.first().map_or(0, |first| first.token);
-        let mut outline = OutlineBuilder::new(Tokens { from, to: token_at(&self.last_key) });
+        let mut outline = OutlineBuilder::new(TokenRange::new(from, token_at(&self.last_key)));
         entries(&summary).for_each(|(key, entry)| outline.add(token_at(key), &entry));
         let content = RunContent { file: self.file, footer, stretches: self.stretches, identity, table };
         Ok(WrittenRun { content, filter: self.filter.finish(identity), outline: outline.finish(identity, summary_at) })

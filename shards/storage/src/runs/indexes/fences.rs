@@ -7,10 +7,10 @@
 
 use crate::limits::PAGE_BYTES;
 use core::ops::Range;
+use rondo_protocol::ring::{Token, TokenRange};
 use std::sync::Arc;
 
 use crate::runs::file::record::Spot;
-use crate::runs::name::Tokens;
 
 const PAGE: u64 = PAGE_BYTES as u64;
 /// The size of a fence, in memory and in a file.
@@ -28,7 +28,7 @@ pub(in crate::runs) struct Fence {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Fences {
     /// A token range that contains all records of the run.
-    pub(in crate::runs) tokens: Tokens,
+    pub(in crate::runs) tokens: TokenRange,
     /// The file offset just after the run's last record.
     pub(in crate::runs) end: u64,
     /// The entries of the sparse index, sorted by their 32-bit search key, which is 0 for the first entry. Empty if the
@@ -40,9 +40,9 @@ pub(crate) struct Fences {
 
 /// Shortens `token` to the 32-bit search key that the sparse index uses. Takes the token's offset within the range
 /// `tokens`, and drops low bits until any offset in that range fits into 32 bits.
-fn key_of(tokens: Tokens, token: u128) -> u32 {
-    let shift = (u128::BITS - (tokens.to - tokens.from).leading_zeros()).saturating_sub(u32::BITS);
-    ((token - tokens.from) >> shift) as u32
+fn key_of(tokens: TokenRange, token: u128) -> u32 {
+    let shift = (u128::BITS - (tokens.last.0 - tokens.first.0).leading_zeros()).saturating_sub(u32::BITS);
+    ((token - tokens.first.0) >> shift) as u32
 }
 
 /// Returns the index of the first fence whose key is greater than `key`.
@@ -73,7 +73,7 @@ impl Fences {
     /// The byte range of the run to read for `token`, aligned to record boundaries. `None` if the run has no record
     /// with this token.
     pub(crate) fn window(&self, token: u128) -> Option<Range<u64>> {
-        let key = self.tokens.contains(token).then(|| key_of(self.tokens, token))?;
+        let key = self.tokens.contains(Token(token)).then(|| key_of(self.tokens, token))?;
         let next = first_above(&self.fences, key);
         let end = self.fences.get(next).map_or(self.end, |next| next.offset.into());
         Some(self.fences[next.checked_sub(1)?].offset.into()..end)
@@ -96,7 +96,7 @@ impl Fences {
 
 /// Builds the sparse index (fences) of a run from its entries, which must be added in order.
 pub(in crate::runs) struct FenceBuilder {
-    tokens: Tokens,
+    tokens: TokenRange,
     fences: Vec<Fence>,
     /// The previous record's 32-bit search key, and the file offset at which that record ends. `None` if the record is
     /// unknown.
@@ -105,7 +105,7 @@ pub(in crate::runs) struct FenceBuilder {
 
 impl FenceBuilder {
     /// Creates a builder for a run whose records are all within `tokens`.
-    pub(in crate::runs) fn new(tokens: Tokens) -> FenceBuilder {
+    pub(in crate::runs) fn new(tokens: TokenRange) -> FenceBuilder {
         FenceBuilder { tokens, fences: Vec::new(), previous: None }
     }
 
@@ -152,7 +152,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn fences_of(records: &[(u128, u32)]) -> (Fences, Vec<Range<u64>>) {
-        let mut builder = FenceBuilder::new(Tokens { from: records[0].0, to: records[records.len() - 1].0 });
+        let mut builder = FenceBuilder::new(TokenRange::new(records[0].0, records[records.len() - 1].0));
         let (mut offset, mut places) = (PAGE, Vec::new());
         for &(token, bytes) in records {
             builder.add(token, Spot { kind: Kind::Object, bytes, offset });

@@ -11,7 +11,6 @@ use super::RunDisk;
 use super::file::format::entries;
 use super::file::read_ahead::ReadAhead;
 use super::file::run::Run;
-use super::name::Tokens;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::state::StoreState;
 use crate::filter::{FilterBuilder, RunFilter};
@@ -20,6 +19,7 @@ use crate::limits::MERGE_AHEAD_BYTES;
 use index_files::{read_filter, read_outline, write_filter, write_outline};
 use outline::{Outline, OutlineBuilder};
 use residency::{IndexNeed, Residency, fit};
+use rondo_protocol::ring::TokenRange;
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
@@ -129,7 +129,7 @@ impl<D: RunDisk> StoreState<D> {
                     outline.add(token_at(key), &entry);
                 }),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    filter.open(tokens.from, tokens.to);
+                    filter.open(tokens);
                     outline.skip();
                 }
                 Err(error) => return Err(error),
@@ -140,7 +140,7 @@ impl<D: RunDisk> StoreState<D> {
 }
 
 /// Returns the narrowest token range that is known to contain all records of this run.
-fn token_span<D: RunDisk>(part: &Part<D>) -> Tokens {
+fn token_span<D: RunDisk>(part: &Part<D>) -> TokenRange {
     let run: &Run<D> = &part.run;
     let (Some(first), Some(last)) = (run.stretches().first(), run.stretches().len().checked_sub(1)) else {
         return run.name.area.tokens;
@@ -148,5 +148,5 @@ fn token_span<D: RunDisk>(part: &Part<D>) -> Tokens {
     let is_readable = part.counts_in(run.tokens_of(last));
     let summary = is_readable.then(|| run.whole_summary(last, &mut ReadAhead::default()).ok()).flatten();
     let to = summary.and_then(|summary| entries(&summary).last().map(|(key, _)| token_at(key)));
-    Tokens { from: first.token, to: to.unwrap_or(u128::MAX) }
+    TokenRange::new(first.token, to.unwrap_or(u128::MAX))
 }

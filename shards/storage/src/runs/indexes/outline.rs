@@ -10,7 +10,7 @@ use super::expiry::{BUCKETS_MAX, Bucket, Expiry};
 use super::fences::{FENCE_BYTES, Fence, FenceBuilder, Fences};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
 use crate::runs::file::record::Entry;
-use crate::runs::name::Tokens;
+use rondo_protocol::ring::TokenRange;
 
 const MAGIC: [u8; 8] = *b"RONDOOUT";
 const VERSION: u16 = 1;
@@ -32,7 +32,7 @@ impl Outline {
         bytes.extend([VERSION, buckets.len() as u16].iter().flat_map(|number| number.to_le_bytes()));
         bytes.extend((fences.len() as u32).to_le_bytes());
         bytes.extend([run, end].iter().flat_map(|number| number.to_le_bytes()));
-        bytes.extend([tokens.from, tokens.to].iter().flat_map(|token| token.to_le_bytes()));
+        bytes.extend([tokens.first.0, tokens.last.0].iter().flat_map(|token| token.to_le_bytes()));
         bytes.extend(
             buckets.iter().flat_map(|bucket| [bucket.at, bucket.objects, bucket.bytes]).flat_map(u64::to_le_bytes),
         );
@@ -68,11 +68,11 @@ impl Outline {
         let bucket = |bytes| Bucket { at: u64_at(bytes, 0), objects: u64_at(bytes, 8), bytes: u64_at(bytes, 16) };
         let fence = |bytes| Fence { key: u32_at(bytes, 0), offset: u32_at(bytes, 4) };
         let expiry = Expiry(buckets.chunks_exact(BUCKET_BYTES).map(bucket).collect());
-        let (tokens, end) = (Tokens { from: u128_at(bytes, 32), to: u128_at(bytes, 48) }, u64_at(bytes, 24));
+        let (tokens, end) = (TokenRange::new(u128_at(bytes, 32), u128_at(bytes, 48)), u64_at(bytes, 24));
         let fences = Fences { tokens, end, fences: fences.chunks_exact(FENCE_BYTES).map(fence).collect(), thinning: 0 };
         let is_ordered = fences.fences.is_sorted_by(|one, next| one.key < next.key && one.offset < next.offset)
             && fences.fences.last().is_none_or(|last| u64::from(last.offset) < end);
-        if !is_ordered || tokens.to < tokens.from || BUCKETS_MAX < expiry.0.len() {
+        if !is_ordered || tokens.last < tokens.first || BUCKETS_MAX < expiry.0.len() {
             return Err("the entries of the index file are out of order".to_owned());
         }
         Ok(Outline { run: u64_at(bytes, 16), fences, expiry })
@@ -87,7 +87,7 @@ pub(in crate::runs) struct OutlineBuilder {
 
 impl OutlineBuilder {
     /// Creates a builder for a run whose records are all within `tokens`.
-    pub(in crate::runs) fn new(tokens: Tokens) -> OutlineBuilder {
+    pub(in crate::runs) fn new(tokens: TokenRange) -> OutlineBuilder {
         OutlineBuilder { fences: FenceBuilder::new(tokens), purgeable: Vec::new() }
     }
 
