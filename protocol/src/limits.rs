@@ -329,7 +329,7 @@ pub const PEER_SCANS_MAX: usize = 64;
 pub const SCANS_PER_PEER_MAX: usize = 2 * PULLS_MAX;
 /// Maximum total size of the objects that a shard buffers while serving its peers' repair requests, in bytes. It fits a
 /// few objects of the maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
-pub const SURVEYS_BYTES_MAX: usize = 4 * OBJECT_BYTES_MAX;
+pub const PEER_SCANS_BYTES_MAX: usize = 4 * OBJECT_BYTES_MAX;
 /// Maximum number of token ranges in one repair request for Merkle tree hashes. The answer has 68 bytes for each range.
 pub const COMPARE_PARTS_MAX: usize = 512;
 /// If a token range differs between two replicas and has at most this many objects, repair fetches the objects. A

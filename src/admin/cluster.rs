@@ -221,7 +221,7 @@ pub(super) fn check_versions(node: &Node, topology: &Topology, purpose: &str) ->
 /// members know that epoch, so that a new keyspace is usable through any of them.
 pub(super) fn decide(node: &Node, change: TopologyChange) -> Result<u64, Refusal> {
     let epoch = node.change(change).ok_or_else(silent)?.map_err(|why| match why {
-        Undecided::Senseless(why) => conflict(why),
+        Undecided::Invalid(why) => conflict(why),
         Undecided::NoMajority { .. } => refusal(StatusCode::GATEWAY_TIMEOUT, why),
     })?;
     let knows = |peer: &PeerStatus| !peer.is_up || peer.said.is_some_and(|said| epoch <= said.epoch);

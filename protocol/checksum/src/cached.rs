@@ -9,13 +9,13 @@ use core::sync::atomic::{AtomicU32, Ordering};
 use crate::powers::{ONE, PRODUCT_EXTRA, power, powers, powers_from_one};
 
 /// The minimum value size, in bytes, for which caching the checksum pays off.
-pub const KEPT_BYTES_MIN: usize = 256;
+pub const CACHED_BYTES_MIN: usize = 256;
 /// The maximum value size, in bytes, for which the checksum is cached. For longer values, the cost of copying
 /// dominates.
-pub const KEPT_BYTES_MAX: usize = 64 * 1024;
+pub const CACHED_BYTES_MAX: usize = 64 * 1024;
 
-/// Returns the checksum of a frame that ends with `value`. The value's length must be between [`KEPT_BYTES_MIN`] and
-/// [`KEPT_BYTES_MAX`]. `before` is the checksum of all bytes before the value. `cached` caches the CRC of the value
+/// Returns the checksum of a frame that ends with `value`. The value's length must be between [`CACHED_BYTES_MIN`] and
+/// [`CACHED_BYTES_MAX`]. `before` is the checksum of all bytes before the value. `cached` caches the CRC of the value
 /// alone. Initialise it to 0, and never reuse it for another value.
 pub fn joined(before: u32, value: &[u8], cached: &AtomicU32) -> u32 {
     let mut own = cached.load(Ordering::Relaxed);
@@ -43,7 +43,7 @@ static BYTE_POWERS: [u32; 256] = powers(ONE, power(8));
 /// Lookup table for combining CRCs. Entry `n` is the power of x that shifts a CRC past `n` blocks of 256 bytes.
 /// Applying an entry takes two calls of `product`, each of which adds a factor of x^33. The entries are divided by x^66
 /// to compensate. Entry 0 is unused.
-static BLOCK_POWERS: [u32; 1 + KEPT_BYTES_MAX / 256] =
+static BLOCK_POWERS: [u32; 1 + CACHED_BYTES_MAX / 256] =
     powers_from_one(power(8 * 256 - 2 * PRODUCT_EXTRA), power(8 * 256));
 
 #[cfg(test)]
@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn joined_parts_have_the_checksum_of_the_whole() {
         let bytes: Vec<u8> =
-            (0..100 + KEPT_BYTES_MAX as u32).map(|n| (n.wrapping_mul(0x9e37_79b9) >> 24) as u8).collect();
-        for length in (KEPT_BYTES_MIN..3000).chain([4096, 10_001, KEPT_BYTES_MAX - 1, KEPT_BYTES_MAX]) {
+            (0..100 + CACHED_BYTES_MAX as u32).map(|n| (n.wrapping_mul(0x9e37_79b9) >> 24) as u8).collect();
+        for length in (CACHED_BYTES_MIN..3000).chain([4096, 10_001, CACHED_BYTES_MAX - 1, CACHED_BYTES_MAX]) {
             let (front, value) = (&bytes[..length % 100], &bytes[100..100 + length]);
             let kept = AtomicU32::new(0);
             // Computed at first, then known, and also behind other bytes.

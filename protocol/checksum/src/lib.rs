@@ -28,7 +28,7 @@ mod powers;
 #[cfg(target_arch = "x86_64")]
 use powers::{PRODUCT_EXTRA, power, powers_from_one};
 
-pub use cached::{KEPT_BYTES_MAX, KEPT_BYTES_MIN, joined};
+pub use cached::{CACHED_BYTES_MAX, CACHED_BYTES_MIN, joined};
 
 /// The longest input, in bytes, that is checksummed as a single stream. Longer input is faster as three interleaved
 /// streams.

@@ -24,7 +24,8 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    OBJECTS_ANSWER_BYTES, PEER_SCANS_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES, SCANS_PER_PEER_MAX, SURVEYS_BYTES_MAX,
+    OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX, PEER_SCANS_MAX, SCAN_RANGES_MAX, SCANNED_ENTRY_BYTES,
+    SCANS_PER_PEER_MAX,
 };
 use crate::membership::own_vnodes;
 use crate::object::KeyedObject;
@@ -405,7 +406,7 @@ fn take_room(peer_scans: &mut [PeerScan], requester: ScanRequester, group: Repli
     let ScanRequester::Peer(PeerRequest { peer, .. }) = requester else { return true };
     let held: usize = peer_scans.iter().map(|store_scan| store_scan.bytes).sum();
     let own = peer_scans.iter_mut().find(|store_scan| (store_scan.peer, store_scan.group) == (peer, group));
-    let has_room = held + bytes <= SURVEYS_BYTES_MAX;
+    let has_room = held + bytes <= PEER_SCANS_BYTES_MAX;
     if let Some(own) = own.filter(|_| has_room) {
         own.bytes += bytes;
     }

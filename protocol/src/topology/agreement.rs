@@ -57,7 +57,7 @@ pub enum AgreementAction {
 pub enum Undecided {
     /// The change cannot be applied to the current topology.
     #[error(transparent)]
-    Senseless(#[from] ChangeError),
+    Invalid(#[from] ChangeError),
     /// Too few voters answered in time. The outcome is unknown: the change may still take effect.
     #[error(
         "too few of the voting nodes ({voters}) answered in time; the change may still be made: check `rondo cluster \

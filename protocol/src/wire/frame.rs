@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::{DecodeError, Opcode};
 use crate::encoding::Field;
-use rondo_checksum::{KEPT_BYTES_MAX, KEPT_BYTES_MIN, joined};
+use rondo_checksum::{CACHED_BYTES_MAX, CACHED_BYTES_MIN, joined};
 
 /// The size of a frame header in bytes.
 pub const HEADER_BYTES: usize = 20;
@@ -167,14 +167,14 @@ impl FrameStart {
     }
 
     /// Like `finish`, but avoids checksumming the same value repeatedly. The frame must end with a value of
-    /// `value_bytes` bytes. `kept` caches that value's checksum, and is 0 until it is computed.
-    pub(super) fn finish_with_value(self, out: &mut [u8], value_bytes: usize, kept: &AtomicU32) {
-        if !(KEPT_BYTES_MIN..=KEPT_BYTES_MAX).contains(&value_bytes) {
+    /// `value_bytes` bytes. `value_checksum` caches that value's checksum, and is 0 until it is computed.
+    pub(super) fn finish_with_value(self, out: &mut [u8], value_bytes: usize, value_checksum: &AtomicU32) {
+        if !(CACHED_BYTES_MIN..=CACHED_BYTES_MAX).contains(&value_bytes) {
             return self.finish(out);
         }
         self.finish_with(out, |whole| {
             let (before, value) = whole.split_at(whole.len() - value_bytes);
-            joined(checksum(before), value, kept)
+            joined(checksum(before), value, value_checksum)
         });
     }
 

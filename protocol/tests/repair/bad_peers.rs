@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::{
-    COMPARE_PARTS_MAX, INGEST_BYTES, LIST_ITEMS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN,
-    PULL_PATIENCE_MAX, PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, SURVEYS_BYTES_MAX, WANTED_PARTS_MAX,
+    COMPARE_PARTS_MAX, INGEST_BYTES, LIST_ITEMS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX,
+    PULL_ANSWER_MIN, PULL_PATIENCE_MAX, PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, WANTED_PARTS_MAX,
 };
 use rondo_protocol::node::NodeId;
 use rondo_protocol::object::KeyedObject;
@@ -385,7 +385,7 @@ fn a_flood_of_questions_for_the_largest_objects_is_answered_with_a_few_at_a_time
     };
     let answers: Vec<_> = world.told.iter().filter_map(given).collect();
     let full = answers.iter().filter(|answer| **answer == (1, 0)).count();
-    assert_eq!(full, SURVEYS_BYTES_MAX / largest.bytes().len(), "{answers:?}");
+    assert_eq!(full, PEER_SCANS_BYTES_MAX / largest.bytes().len(), "{answers:?}");
     assert_eq!(
         answers.iter().filter(|answer| **answer == (0, 1)).count(),
         8 - full,

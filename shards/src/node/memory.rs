@@ -5,7 +5,7 @@ use core::fmt;
 
 use rondo_driver::clients::limits::{CLIENTS_BYTES_MAX, CONNECTION_BYTES_IDLE};
 use rondo_protocol::limits::{
-    INGEST_BYTES, LINKS_WAITING_BYTES_MAX, OBJECT_BYTES_MAX, OBJECTS_ANSWER_BYTES, PULLS_MAX, SURVEYS_BYTES_MAX,
+    INGEST_BYTES, LINKS_WAITING_BYTES_MAX, OBJECT_BYTES_MAX, OBJECTS_ANSWER_BYTES, PEER_SCANS_BYTES_MAX, PULLS_MAX,
     WATCH_MEMORY_BYTES, WRITE_BYTES_IN_FLIGHT_MAX,
 };
 use rondo_script::limits::INTERPRETER_BYTES_MAX;
@@ -34,7 +34,7 @@ const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX)
 /// The memory budget for anti-entropy repair, in bytes. It covers the Merkle trees, the repair responses and the
 /// received records. Each response may exceed its usual size by one object of the maximum size. Received records are
 /// double-buffered: one batch fills while the other is written to the store.
-const REPAIR_BYTES: usize = SURVEYS_BYTES_MAX
+const REPAIR_BYTES: usize = PEER_SCANS_BYTES_MAX
     + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
     + 2 * INGEST_BYTES
     + rondo_protocol::limits::COMPARISONS_BYTES_MAX;

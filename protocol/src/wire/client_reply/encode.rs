@@ -37,12 +37,12 @@ fn encode_watch_get_reply(request_id: u32, identity: &StateIdentity, reply: &Dat
     frame.finish(out);
 }
 
-/// Like `encode_data_reply`, but caches the value's checksum in `kept`. Use it for objects that this shard holds in
-/// memory. The caller must initialise `kept` to 0, and reset it to 0 whenever the value changes.
-pub fn encode_own_copy(request_id: u32, reply: &DataReply, kept: &AtomicU32, out: &mut Vec<u8>) {
+/// Like `encode_data_reply`, but caches the value's checksum in `cached`. Use it for objects that this shard holds
+/// in memory. The caller must initialise `cached` to 0, and reset it to 0 whenever the value changes.
+pub fn encode_own_copy(request_id: u32, reply: &DataReply, cached: &AtomicU32, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     let value_bytes = append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);
-    frame.finish_with_value(out, value_bytes, kept);
+    frame.finish_with_value(out, value_bytes, cached);
 }
 
 /// Appends the frame of one page of keys.
@@ -72,8 +72,8 @@ pub fn encode_batch_reply<'a>(
     out.extend_from_slice(&(items_left as u32).to_le_bytes());
     for reply in replies {
         items_left -= 1;
-        let kept = items_left * ANSWER_BYTES_MIN;
-        append_answer(reply, limits::FRAME_BODY_BYTES_MAX - kept - frame.body_bytes(out), out);
+        let reserved = items_left * ANSWER_BYTES_MIN;
+        append_answer(reply, limits::FRAME_BODY_BYTES_MAX - reserved - frame.body_bytes(out), out);
     }
     frame.finish(out);
 }
