@@ -8,11 +8,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use indicatif::HumanBytes;
 use rondo_protocol::node::NodeId;
-use rondo_shards::{Node, NodeStatus};
+use rondo_shards::{Node, NodeStatus, PeriodicThread};
 use rondo_storage::ClusterKey;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -52,14 +53,13 @@ impl KeyWatch {
         // Run one comparison before the thread starts. Otherwise the first status after a restart would have no
         // warnings, and would suggest that all members have the new encryption key.
         self.compare(&answers, &lifecycle);
-        let watch = move || {
-            while let Some(status) = lifecycle.with_node(Node::status) {
-                refresh(&mut answers, &status, &lifecycle);
-                self.compare(&answers, &lifecycle);
-                std::thread::sleep(KEYS_COMPARED_EVERY);
-            }
+        let look = move || {
+            let Some(status) = lifecycle.with_node(Node::status) else { return ControlFlow::Break(()) };
+            refresh(&mut answers, &status, &lifecycle);
+            self.compare(&answers, &lifecycle);
+            ControlFlow::Continue(())
         };
-        std::thread::Builder::new().name("keys".to_owned()).spawn(watch).map(drop)
+        PeriodicThread::start_at_once("keys", KEYS_COMPARED_EVERY, look).map(PeriodicThread::detach)
     }
 
     /// Updates the warnings and the node's health from the members' answers.

@@ -7,13 +7,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{BackupAge, BackupSchedule};
-use rondo_shards::{Node, NodeStatus};
+use rondo_shards::{Node, NodeStatus, PeriodicThread};
 use serde_json::{Value, json};
 
 use super::record::believed;
@@ -46,13 +47,12 @@ pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()
     lifecycle.with_node(|node| jobs.backup_record().open(node.data()));
     let (schedule, reachable) = ((None, None), BTreeSet::new());
     let mut scheduler = Scheduler { lifecycle, jobs, schedule, reachable, running: None, found_busy: None };
-    let watch = move || {
-        while let Some(status) = scheduler.lifecycle.with_node(Node::status) {
-            scheduler.look(&status);
-            std::thread::sleep(BACKUP_SCHEDULE_LOOK_INTERVAL);
-        }
+    let look = move || {
+        let Some(status) = scheduler.lifecycle.with_node(Node::status) else { return ControlFlow::Break(()) };
+        scheduler.look(&status);
+        ControlFlow::Continue(())
     };
-    std::thread::Builder::new().name("backup-schedule".to_owned()).spawn(watch).map(drop)
+    PeriodicThread::start_at_once("backup-schedule", BACKUP_SCHEDULE_LOOK_INTERVAL, look).map(PeriodicThread::detach)
 }
 
 /// Merges `news` into this member's record of the cluster's last backups, and sends the result to the reachable

@@ -19,10 +19,11 @@ pub(crate) mod slow;
 pub(crate) mod trend;
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rondo_shards::limits::SECOND;
-use rondo_shards::{Node, NodeConfig};
+use rondo_shards::{Node, NodeConfig, PeriodicThread};
 
 use crate::admin_api::insight::{NodeReload, ReloadReport};
 use crate::admin_api::overview::LoadHistory;
@@ -61,15 +62,13 @@ impl Insight {
     /// Loads the record of commands, and starts the thread that takes samples until the node stops.
     pub(crate) fn start(self: Arc<Insight>, lifecycle: Arc<Lifecycle>, config: &NodeConfig) -> io::Result<()> {
         self.commands.open(config.data.clone(), config.keyring());
+        let mut second = 0;
         let sample = move || {
-            for second in 0.. {
-                std::thread::sleep(SECOND);
-                if lifecycle.with_node(|node| self.each_second(node, second)).is_none() {
-                    break;
-                }
-            }
+            let sampled = lifecycle.with_node(|node| self.each_second(node, second));
+            second += 1;
+            sampled.map_or(ControlFlow::Break(()), ControlFlow::Continue)
         };
-        std::thread::Builder::new().name("insight".to_owned()).spawn(sample).map(drop)
+        PeriodicThread::start("insight", SECOND, sample).map(PeriodicThread::detach)
     }
 
     fn each_second(&self, node: &Node, second: u64) {

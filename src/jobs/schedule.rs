@@ -4,10 +4,13 @@
 //! one forever. If the file is missing or invalid, the interval counts from the start of the process.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+use rondo_shards::PeriodicThread;
 
 use super::{JobKind, Jobs, NotBegun, unix_millis};
 use crate::admin_api::jobs::ScrubOrder;
@@ -31,27 +34,25 @@ pub(crate) fn start(
     schedule: impl Fn() -> ScrubSchedule + Send + 'static,
 ) -> io::Result<()> {
     let mut since = read(&data).unwrap_or(unix_millis() / 1000);
-    let follow = move || {
-        let mut noted = 0;
-        loop {
-            std::thread::sleep(SCRUB_LOOK_INTERVAL);
-            let schedule = schedule();
-            if schedule.interval.is_zero() {
-                continue;
-            }
-            let (last, now) = (jobs.totals().scrub_ended_at.load(Ordering::Relaxed), unix_millis() / 1000);
-            since = read(&data).unwrap_or(since);
-            let next = counts_from(since, (last != noted).then_some(last), now);
-            if next != since {
-                note(&data, next);
-            }
-            (since, noted) = (next, last);
-            if is_due(now, since, schedule.interval) {
-                begin(&jobs, schedule);
-            }
+    let mut noted = 0;
+    let look = move || {
+        let schedule = schedule();
+        if schedule.interval.is_zero() {
+            return ControlFlow::Continue(());
         }
+        let (last, now) = (jobs.totals().scrub_ended_at.load(Ordering::Relaxed), unix_millis() / 1000);
+        since = read(&data).unwrap_or(since);
+        let next = counts_from(since, (last != noted).then_some(last), now);
+        if next != since {
+            note(&data, next);
+        }
+        (since, noted) = (next, last);
+        if is_due(now, since, schedule.interval) {
+            begin(&jobs, schedule);
+        }
+        ControlFlow::Continue(())
     };
-    std::thread::Builder::new().name("scrub-schedule".to_owned()).spawn(follow).map(drop)
+    PeriodicThread::start("scrub-schedule", SCRUB_LOOK_INTERVAL, look).map(PeriodicThread::detach)
 }
 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
