@@ -189,7 +189,7 @@ fn nothing_that_clients_send_over_tls_can_be_read_on_the_way() {
 }
 
 #[test]
-fn the_first_http_request_over_tls_need_not_wait_for_a_late_confirmation() {
+fn the_first_http_request_over_tls_need_not_wait_for_a_delayed_ack() {
     let cluster = TestCluster::start(1, 1);
     let node = &cluster.nodes()[0];
     // Creating the first user also creates the certificate authority.
@@ -198,15 +198,18 @@ fn the_first_http_request_over_tls_need_not_wait_for_a_late_confirmation() {
         (header_of("shop", &password), http_get(node.admin, "/admin/ca").expect("it is public").1);
     let config =
         Login::new("shop", &password).trust_pem(authority).expect("certificates").tls().expect("it trusts them");
-    let answered_within = || {
+    let answered_within = |is_nodelay| {
         let stream = TcpStream::connect(node.http).expect("the port is open");
+        stream.set_nodelay(is_nodelay).expect("a TCP socket");
         let session = ClientConnection::new(Arc::clone(&config), ServerName::IpAddress(node.http.ip().into()));
         let stream = StreamOwned::new(session.expect("a session"), stream);
         let begin = Instant::now();
         assert_eq!(ask_over(stream, "GET /v1/kv/default/nothing", &headers, "").0, 404);
         begin.elapsed()
     };
-    // A busy machine delays some of them. The kernel would delay each by 40 ms.
-    let is_quick = (0..50).any(|_| answered_within() < Duration::from_millis(30));
-    assert!(is_quick, "each connection waited");
+    // Without `TCP_NODELAY`, the request waits until the end of the handshake is acknowledged, which the kernel would
+    // delay by 40 ms. A busy machine delays both kinds of connection alike.
+    let mut waits: Vec<_> = (0..51).map(|_| answered_within(false).saturating_sub(answered_within(true))).collect();
+    waits.sort();
+    assert!(waits[waits.len() / 2] < Duration::from_millis(20), "{waits:?}");
 }

@@ -62,10 +62,11 @@ const DENIED: &str = r#"rondo_lookups_total{answered_by="filter"}"#;
 const ASKED: &str = r#"rondo_lookups_total{answered_by="store"}"#;
 
 /// Writes, reads everything back, gets absent keys, and checks the memory use.
-fn check(engine: &str) {
+#[test]
+#[ignore = "second tier: writes hundreds of megabytes"]
+fn a_node_serves_ten_times_its_caches_within_the_memory_bound() {
     let mut cluster = TestCluster::lay_out(1, 1);
     cluster.configure(SMALL);
-    cluster.node(0).set("--engine", engine);
     cluster.node(0).restart();
     let client = cluster.connect();
     let name = |key: u64| format!("key-{key}");
@@ -97,7 +98,7 @@ fn check(engine: &str) {
     let data = (KEYS * VALUE_BYTES as u64) as f64;
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
     eprintln!(
-        "{engine}: {:.0} MiB of values, bound {:.0} MiB, resident {:.0} MiB; store {:.0} MiB on disk, {:.0} MiB live; \
+        "{:.0} MiB of values, bound {:.0} MiB, resident {:.0} MiB; store {:.0} MiB on disk, {:.0} MiB live; \
          filter {:.2} bytes a key, {denied} of {absent} absent keys denied",
         mib(data),
         mib(bound),
@@ -109,18 +110,6 @@ fn check(engine: &str) {
     assert!(data > bound, "{data} bytes of values would fit into {bound}");
     assert!(resident <= bound * SLACK, "{resident} bytes in memory, the bound is {bound}");
     assert!(denied >= 0.98 * absent as f64, "{denied} of {absent} denied");
-}
-
-#[test]
-#[ignore = "second tier: writes hundreds of megabytes"]
-fn sled_serves_ten_times_its_caches_within_the_memory_bound() {
-    check("sled");
-}
-
-#[test]
-#[ignore = "second tier: writes hundreds of megabytes"]
-fn the_lsm_serves_ten_times_its_caches_within_the_memory_bound() {
-    check("lsm");
 }
 
 /// A control group with a memory limit. It is removed when dropped, which must be after the end of its processes.
