@@ -12,33 +12,19 @@ use super::paths::{FilePaths, Segments, paths_of};
 
 /// The maximum number of files in a circle.
 const FILES_MAX: usize = 15;
-/// The source folders whose largest circle exceeds [`FILES_MAX`], each with its limit. Lower a limit when its circle
-/// shrinks.
-const EXCEPTIONS: [(&str, usize); 9] = [
-    ("client/src", 16),
-    ("loadgen/src", 17),
-    ("protocol/redis/src", 28),
-    ("shards/driver/src", 23),
-    ("shards/src", 40),
-    ("shards/storage/src", 76),
-    ("src", 26),
-    ("tests/simulator/src", 18),
-    ("xtask/src", 29),
-];
 /// The maximum number of re-exports through which a name is followed.
 const REEXPORTS_MAX: usize = 8;
 
 /// The text of each Rust file of a crate, by its path below the source folder.
 pub type Sources = BTreeMap<String, String>;
 
-/// Returns the number of files in the largest circle of the crate in `folder`, or a problem if that is above its limit.
+/// Returns the number of files in the largest circle of the crate in `folder`, or a problem if that is above the limit.
 pub fn check(folder: &str, sources: &Sources) -> Result<usize, String> {
-    let limit = EXCEPTIONS.iter().find(|(known, _)| *known == folder).map_or(FILES_MAX, |(_, limit)| *limit);
     let circle = largest_circle(sources);
-    if circle.len() <= limit {
+    if circle.len() <= FILES_MAX {
         return Ok(circle.len());
     }
-    Err(format!("{folder}: {} files import each other, at most {limit} may: {}", circle.len(), circle.join(" ")))
+    Err(format!("{folder}: {} files import each other, at most {FILES_MAX} may: {}", circle.len(), circle.join(" ")))
 }
 
 fn largest_circle(sources: &Sources) -> Vec<&str> {
@@ -123,14 +109,6 @@ mod tests {
         assert_eq!(check("new/src", &ring_of(FILES_MAX)), Ok(FILES_MAX));
         let problem = check("new/src", &ring_of(FILES_MAX + 1)).expect_err("one file too many");
         assert!(problem.starts_with("new/src: 16 files import each other, at most 15 may: m0.rs m1.rs"), "{problem}");
-    }
-
-    #[test]
-    fn an_exception_has_a_limit_too() {
-        for (folder, limit) in EXCEPTIONS {
-            assert_eq!(check(folder, &ring_of(limit)), Ok(limit));
-            assert!(check(folder, &ring_of(limit + 1)).is_err());
-        }
     }
 
     #[test]
