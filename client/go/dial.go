@@ -12,7 +12,7 @@ import (
 
 const (
 	protocolVersionMax = 4
-	clientName         = "rondo-go/0.2.0"
+	clientName         = "rondo-go/0.3.0"
 )
 
 // Codes of ERROR frames.

@@ -30,7 +30,7 @@ import rondo.client.Request.Reply;
  */
 final class Connection {
     private static final int VERSION_MAX = 4;
-    private static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.2.0");
+    private static final byte[] CLIENT_NAME = Codec.utf8("rondo-java/0.3.0");
     // Codes of ERROR frames.
     private static final int DAMAGED = 2;
     private static final int TOO_MANY_CONNECTIONS = 8;
