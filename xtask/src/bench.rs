@@ -34,7 +34,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use harness::Harness;
-use harness::programs::{Profile, ProgramOptions, Programs};
+use harness::programs::{ProgramOptions, Programs};
 use harness::resources::ResourceOptions;
 use report::Report;
 
@@ -75,7 +75,7 @@ enum Part {
     Idle,
     /// The load generator's peak rate compared with a shard's.
     Generator,
-    /// The cost of metrics: a scrape, its effect on requests, and the instrumentation of a request.
+    /// The cost of metrics: a scrape, and its effect on requests.
     Metrics,
     /// The cost of REST compared with the binary protocol.
     Rest,
@@ -108,9 +108,8 @@ enum Part {
 
 /// Builds the optimised binaries, runs every case, prints the report.
 pub fn run(options: &BenchOptions) -> Result<(), String> {
-    let profile = if matches!(options.only, Some(Part::Slo)) { Profile::Release } else { Profile::Dist };
     let needs_loadgen = !matches!(options.only, Some(Part::Idle | Part::Python | Part::Clients));
-    let programs = Programs::provide(&options.programs, profile, needs_loadgen)?;
+    let programs = Programs::provide(&options.programs, needs_loadgen)?;
     let harness = Harness { programs, beside: options.beside.clone(), is_quick: options.quick };
     let mut report = Report::default();
     // The figures of the cases before a failure are printed too.

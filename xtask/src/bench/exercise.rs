@@ -2,7 +2,7 @@
 
 use super::case::{CONNECTIONS, DEPTHS, REDIS_KEYS};
 use super::harness::load_generator::Target;
-use super::harness::programs::{Profile, Programs};
+use super::harness::programs::Programs;
 use super::harness::{Harness, say};
 use super::report::Report;
 use super::{registers, rest, rondo, shards};
@@ -10,7 +10,7 @@ use crate::ports::free_address;
 
 /// Runs the programs as they are built, and ignores the figures.
 pub fn run() -> Result<(), String> {
-    let harness = Harness { programs: Programs::built(Profile::Dist), beside: None, is_quick: true };
+    let harness = Harness { programs: Programs::of_packages(), beside: None, is_quick: true };
     let mut ignored = Report::default();
     rondo::measure(&harness, &mut ignored)?;
     shards::measure(&harness, &mut ignored)?;

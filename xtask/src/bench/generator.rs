@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::case::CONNECTIONS;
 use super::harness::load_generator::{Target, VALUE_BYTES};
+use super::harness::programs::build_other;
 use super::harness::{Harness, say};
 use super::report::Report;
 use crate::servers::Server;
@@ -21,7 +22,7 @@ const CASES: [(&str, &str); 2] = [("gets", "--reads 1 -r one"), ("9 gets to 1 pu
 /// Adds both peaks and their ratio.
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     // The fake server speaks the protocol and answers from memory.
-    let fake = Server::start(&harness.programs.other("rondo-fake-server", "--package rondo-fake-server")?, &[])?;
+    let fake = Server::start(&build_other("rondo-fake-server")?, &[])?;
     let on_fake = harness.load_generator(Target::Rondo(fake.address.to_string()), KEYS);
     on_fake.fill("")?;
     let cluster = harness.cluster(1, &[])?;

@@ -1,6 +1,5 @@
-//! Measures the cost of metrics: a scrape of a large node, its effect on requests, and per-request instrumentation.
+//! Measures the cost of metrics: a scrape of a large node, and its effect on requests.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,7 +10,6 @@ use rondo_client::{Level, Options};
 use super::harness::statistics::{median_by, percentile};
 use super::harness::{Harness, say};
 use super::report::Report;
-use crate::proc::output;
 use crate::servers::Cluster;
 
 /// The number of shards for which the scrape budget is defined.
@@ -19,10 +17,8 @@ const SHARDS: usize = 16;
 const KEYS: u64 = 10_000;
 /// The pause between two scrapes: a thousandth of Prometheus's usual interval.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The program that measures the instrumentation: an example of `rondo-driver`.
-const MEASURING: &str = "examples/measuring";
 
-/// Reports the duration of a scrape, the latency that it adds to gets, and the cost of instrumenting a request.
+/// Reports the duration of a scrape, and the latency that it adds to gets.
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     // A node has at most one shard per core. With fewer than `SHARDS`, scale the time linearly, which overestimates it.
     let shards = thread::available_parallelism().map_or(1, usize::from).min(SHARDS);
@@ -46,24 +42,6 @@ pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
         let what = format!("{name} of gets that begin during a scrape, against the others' ({between:.2} ms)");
         report.add_amount(what, beside - between, "ms later", Some(1.0));
     }
-    measure_counting(harness, report)
-}
-
-fn measure_counting(harness: &Harness, report: &mut Report) -> Result<(), String> {
-    let (programs, flags) = (&harness.programs, "--package rondo-driver --example measuring");
-    // A build would measure the code of the workspace, not that of the named program.
-    if programs.is_named && programs.beside_named(MEASURING).is_none() {
-        report.note(&format!(
-            "{MEASURING} is not beside the program of --rondo, so the cost of measuring a request is missing; \
-             `cargo build {flags}` with the same profile makes it"
-        ));
-        return Ok(());
-    }
-    say("metrics: the counting itself");
-    let printed = output(&mut Command::new(programs.other(MEASURING, flags)?))?;
-    let nanos = String::from_utf8_lossy(&printed);
-    let nanos = nanos.trim().parse().map_err(|error| format!("{nanos:?}: {error}"))?;
-    report.add_amount("measuring a request, at most", nanos, "ns", Some(100.0));
     Ok(())
 }
 

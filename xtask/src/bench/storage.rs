@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::Value;
 
 use super::harness::load_generator::{VALUE_BYTES, number};
-use super::harness::programs::{Profile, ProgramOptions, Programs};
+use super::harness::programs::{ProgramOptions, Programs};
 use super::harness::{Harness, say};
 use crate::proc::{cpu_seconds, written_bytes};
 use crate::servers::Cluster;
@@ -28,7 +28,7 @@ pub struct StorageOptions {
 
 /// Builds the optimised binaries, measures, prints Markdown tables.
 pub fn run(options: &StorageOptions) -> Result<(), String> {
-    let programs = Programs::provide(&options.programs, Profile::Dist, true)?;
+    let programs = Programs::provide(&options.programs, true)?;
     let harness = Harness { programs, beside: None, is_quick: options.quick };
     quiet_puts(&harness)?;
     recovery::measure(&harness)
