@@ -2,6 +2,7 @@
 
 mod circles;
 mod paths;
+mod references;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,9 @@ pub fn check() -> Result<(), String> {
         let text = fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
         for (line, number) in text.lines().zip(1..) {
             let problem = if is_prose(&name) { in_prose(line) } else { in_code(line) };
-            problems.extend(problem.map(|problem| format!("{name}:{number}: {problem}")));
+            let stale = if name.ends_with(".md") { references::stale(root, line) } else { Vec::new() };
+            let found = problem.map(str::to_owned).into_iter().chain(stale);
+            problems.extend(found.map(|problem| format!("{name}:{number}: {problem}")));
         }
         problems.extend(test_without_module(path).map(|problem| format!("{name}: {problem}")));
     }
