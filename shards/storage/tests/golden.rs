@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rondo_storage::testing::table_of;
 use rondo_storage::{LogRecord, Lsn, MemorySortedStore, RunStore, SortedEntry, write_checkpoint};
 
-use crate::support::golden::{golden, to_text};
+use crate::support::golden::{from_text, golden, to_text};
 use crate::support::traced::TracedDisk;
 use crate::support::{Seen, Shard, small_options};
 
@@ -119,7 +119,8 @@ fn the_files_of_this_version_are_read_as_what_they_say() {
 
     let hurt = TracedDisk::default();
     hurt.put_file("manifest", &wounded().content("manifest"));
-    hurt.put_file("wounds", &golden("wounds-v2.hex", &wounded().content("wounds")));
+    // It differs from `wounds-v2.hex` only in the description of a wound, which is free text.
+    hurt.put_file("wounds", &from_text(include_str!("golden/wounds-v2-0.2.0.hex")));
     let mut sorted = MemorySortedStore::new();
     let nothing = rondo_storage::testing::table_of([], rondo_storage::Lsn(5));
     rondo_storage::write_checkpoint(&mut sorted, &nothing).expect("memory");

@@ -22,7 +22,7 @@ pub fn to_text(bytes: &[u8]) -> String {
     lines.collect::<String>() + &format!("{:08x}\n", bytes.len())
 }
 
-fn from_text(text: &str) -> Vec<u8> {
+pub fn from_text(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     for line in text.lines() {
         let (at, hex) = line.split_once(' ').unwrap_or((line, ""));
