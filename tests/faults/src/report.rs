@@ -39,6 +39,11 @@ struct Cell {
 }
 
 impl Cell {
+    fn plus(mut self, other: &Cell) -> Cell {
+        other.outcomes.iter().for_each(|(outcome, count)| *self.outcomes.entry(*outcome).or_default() += count);
+        Cell { keys_lost: self.keys_lost + other.keys_lost, ..self }
+    }
+
     fn faults(&self) -> u64 {
         self.outcomes.values().sum()
     }
@@ -91,16 +96,17 @@ impl Report {
         format!("{title}, {engine}: {faults} faults, {writes} writes{}", counts.collect::<String>())
     }
 
-    /// A Markdown table of the outcomes: a row per target and engine, a column per kind of fault.
+    /// A Markdown table of the outcomes of all engines: a row per target, a column per kind of fault.
     pub fn table(reports: &[Report]) -> String {
         let Some(Report { rows, columns, .. }) = reports.first() else { return String::new() };
         let mut text: String = reports.iter().map(|report| format!("- {}\n", report.summary())).collect();
-        text += &format!("\n| hit | engine | {} |\n|---|---|{}\n", columns.join(" | "), "--:|".repeat(columns.len()));
-        for (row, report) in rows.iter().flat_map(|row| reports.iter().map(move |report| (row, report))) {
-            let cost =
-                |column: &String| report.cells.get(&(row.clone(), column.clone())).map_or(String::new(), Cell::cost);
-            let costs: Vec<String> = columns.iter().map(cost).collect();
-            text += &format!("| {row} | {} | {} |\n", report.engine, costs.join(" | "));
+        text += &format!("\n| hit | {} |\n|---|{}\n", columns.join(" | "), "--:|".repeat(columns.len()));
+        for row in rows {
+            let cost = |column: &String| {
+                let place = (row.clone(), column.clone());
+                reports.iter().filter_map(|report| report.cells.get(&place)).fold(Cell::default(), Cell::plus).cost()
+            };
+            text += &format!("| {row} | {} |\n", columns.iter().map(cost).collect::<Vec<_>>().join(" | "));
         }
         text
     }

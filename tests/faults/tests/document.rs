@@ -10,11 +10,11 @@ use std::process::Command;
 fn the_document_has_every_fault_that_is_made_and_every_test_of_a_disk_in_trouble() {
     let read = |path| std::fs::read_to_string(Path::new("../..").join(path)).expect("the file is there");
     let document = read("docs/faults.md");
-    // Compare only the table headers and the target and engine of each row; the other cells are measurements.
+    // Compare only the table headers and the target of each row; the other cells are measurements.
     let rows = |text: &str| -> Vec<String> {
         let tables = text.lines().filter(|line| line.starts_with("| "));
         tables
-            .map(|line| if line.starts_with("| hit") { line.to_owned() } else { line.split('|').take(3).collect() })
+            .map(|line| if line.starts_with("| hit") { line.to_owned() } else { line.split('|').take(2).collect() })
             .collect()
     };
     let written = document.split("<!--").nth(1).expect("there is a matrix");
