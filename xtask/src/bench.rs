@@ -71,7 +71,7 @@ pub struct BenchOptions {
 /// The parts that can be measured separately.
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Part {
-    /// The CPU of an idle cluster.
+    /// The memory of an idle node and of idle connections, and the CPU of an idle cluster.
     Idle,
     /// The load generator's peak rate compared with a shard's.
     Generator,
@@ -122,7 +122,7 @@ fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Re
         Some(Part::Generator) => generator::measure(harness, report),
         Some(Part::Metrics) => metrics::measure(harness, report),
         Some(Part::Rest) => rest::measure(harness, report),
-        Some(Part::Idle) => idle::measure(harness, report),
+        Some(Part::Idle) => memory::measure(harness, report).and_then(|()| idle::measure(harness, report)),
         Some(Part::Registers) => registers::measure(harness, report),
         Some(Part::Python) => python::measure(harness, report),
         Some(Part::Clients) => clients::measure(harness, options.jedis.as_deref(), report),

@@ -17,7 +17,7 @@ use super::rondo::{Case, HOT_KEYS, ONE_NODE, three_nodes};
 use crate::servers::{Cluster, Server};
 
 /// The number of turns per server and case.
-const ROUNDS: usize = 15;
+const ROUNDS: usize = 9;
 /// Turns are short, so that all servers of a round see the same machine conditions.
 const TURN: Duration = Duration::from_millis(600);
 const WARMUP: Duration = Duration::from_millis(200);
