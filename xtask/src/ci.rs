@@ -80,7 +80,7 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
         let (turn, mut own) = (Instant::now(), Count::default());
         let mut on_line = |line: &str| {
             own.add_line(line);
-            println!("{line}");
+            print_blocking(line);
         };
         let Outcome { result, duration } = if runs_ahead(step) {
             background.wait_for_next(&mut on_line)
@@ -106,6 +106,14 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
     count.failed_tests.iter().for_each(|test| println!("FAILED: {test}"));
     println!("\n{} passed, {} failed, {} skipped", count.passed, count.failed, count.skips.len());
     if failures.is_empty() { Ok(()) } else { Err(format!("failed: {}", failures.join(", "))) }
+}
+
+/// Prints a line, also if the reader is slow. A child such as Node.js may have made the shared pipe non-blocking, and
+/// `println!` panics when such a pipe is full.
+fn print_blocking(line: &str) {
+    // This fails only for an output that cannot be non-blocking.
+    let _ = rustix::io::ioctl_fionbio(std::io::stdout(), false);
+    println!("{line}");
 }
 
 /// Runs the function of the step `name` in this process.
