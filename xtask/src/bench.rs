@@ -33,9 +33,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use harness::Harness;
 use harness::programs::{ProgramOptions, Programs};
 use harness::resources::ResourceOptions;
+use harness::{CASE_SECONDS, Harness};
 use report::Report;
 
 /// Options of `cargo xtask bench`.
@@ -44,6 +44,9 @@ pub struct BenchOptions {
     /// Run each case for a tenth of the time: enough for a smoke test, too short to quote.
     #[arg(long)]
     quick: bool,
+    /// The duration of a usual case, in seconds. Sizes follow it. `big` and `slo` have options of their own.
+    #[arg(long, default_value_t = CASE_SECONDS, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "quick")]
+    seconds: u64,
     #[command(flatten)]
     programs: ProgramOptions,
     /// Write the figures as JSON to this file (`-` for standard output, instead of the table).
@@ -110,7 +113,8 @@ enum Part {
 pub fn run(options: &BenchOptions) -> Result<(), String> {
     let needs_loadgen = !matches!(options.only, Some(Part::Idle | Part::Python | Part::Clients));
     let programs = Programs::provide(&options.programs, needs_loadgen)?;
-    let harness = Harness { programs, beside: options.beside.clone(), is_quick: options.quick };
+    let harness =
+        Harness { programs, beside: options.beside.clone(), is_quick: options.quick, case_seconds: options.seconds };
     let mut report = Report::default();
     // The figures of the cases before a failure are printed too.
     let measured = measure(options, &harness, &mut report);

@@ -10,7 +10,7 @@ use crate::ports::free_address;
 
 /// Runs the programs as they are built, and ignores the figures.
 pub fn run() -> Result<(), String> {
-    let harness = Harness { programs: Programs::of_packages(), beside: None, is_quick: true };
+    let harness = Harness { programs: Programs::of_packages(), beside: None, is_quick: true, case_seconds: 1 };
     let mut ignored = Report::default();
     rondo::measure(&harness, &mut ignored)?;
     shards::measure(&harness, &mut ignored)?;

@@ -29,7 +29,7 @@ pub struct StorageOptions {
 /// Builds the optimised binaries, measures, prints Markdown tables.
 pub fn run(options: &StorageOptions) -> Result<(), String> {
     let programs = Programs::provide(&options.programs, true)?;
-    let harness = Harness { programs, beside: None, is_quick: options.quick };
+    let harness = Harness { programs, beside: None, is_quick: options.quick, case_seconds: super::CASE_SECONDS };
     quiet_puts(&harness)?;
     recovery::measure(&harness)
 }

@@ -16,6 +16,9 @@ use crate::servers::Cluster;
 use load_generator::{LoadGenerator, Target};
 use programs::Programs;
 
+/// The default of [`Harness::case_seconds`].
+pub const CASE_SECONDS: u64 = 10;
+
 /// The programs and the options that all benchmarks share.
 pub struct Harness {
     pub programs: Programs,
@@ -23,12 +26,14 @@ pub struct Harness {
     pub beside: Option<PathBuf>,
     /// Whether the cases are shortened to a smoke test.
     pub is_quick: bool,
+    /// The duration of a usual case, unless the run is quick.
+    pub case_seconds: u64,
 }
 
 impl Harness {
     /// The duration of a usual case.
     pub fn seconds(&self) -> u64 {
-        if self.is_quick { 1 } else { 10 }
+        if self.is_quick { 1 } else { self.case_seconds }
     }
 
     /// A fresh cluster of the program under test, each node with one shard. Its nodes stop without waiting for load
