@@ -1,4 +1,4 @@
-//! Which keyspaces are compressed, and how much that saves.
+//! The compression settings of the keyspaces, and the space that compression saves.
 
 use std::collections::BTreeMap;
 
