@@ -216,6 +216,13 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
              disk space, write less, or add nodes."
                 .into(),
         ),
+        Trouble::RewritePaused => (
+            format!("Decompression of stored values is paused on {list}, because it would leave too little disk space \
+                 for puts."),
+            "Requests are served. Delete data, enlarge the disk or add nodes, and it continues by itself; or turn the \
+             compression of that keyspace on again."
+                .into(),
+        ),
         Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),
         Trouble::DiskSlow => (
             format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),

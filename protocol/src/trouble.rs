@@ -51,6 +51,8 @@ numbered! {
         /// The members do not all use the same cluster key (their shared secret), and this node is outside the larger
         /// group.
         ClusterKeyApart = 21,
+        /// Compaction does not decompress the values of a keyspace whose compression is off, for lack of disk space.
+        RewritePaused = 22,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -78,6 +80,7 @@ impl Trouble {
             Trouble::DataLost => "data-lost",
             Trouble::CertificateExpired => "certificate-expired",
             Trouble::ClusterKeyApart => "cluster-key-apart",
+            Trouble::RewritePaused => "rewrite-paused",
             Trouble::Unknown => "unknown",
         }
     }
@@ -103,6 +106,7 @@ impl Trouble {
             Trouble::Behind
             | Trouble::ScriptsStuck
             | Trouble::MergeBacklog
+            | Trouble::RewritePaused
             | Trouble::CertificateExpired
             | Trouble::ClusterKeyApart => false,
         }

@@ -141,6 +141,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::Behind
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
+        | Trouble::RewritePaused
         | Trouble::DiskSlow
         | Trouble::DataLost
         | Trouble::CertificateExpired

@@ -83,9 +83,10 @@ fn open_shard(
         filter_bytes: config.filter_bytes,
         keyring: config.keyring(),
     };
-    let rondo_storage::OpenShard { recovered, sorted } =
+    let rondo_storage::OpenShard { recovered, mut sorted } =
         rondo_storage::open_shard(path, &store, options).map_err(|error| StartError::store(shard, &error))?;
     tracing::info!(shard = shard.0, report = ?recovered.report, "recovered");
+    sorted.set_free_min(config.disk_free_min_bytes);
     let store_thread = StoreThread::spawn(format!("store-{}", shard.0), sorted);
     let store_thread = store_thread.map_err(StartError::Thread)?;
     let maintenance = Maintenance::new(path.to_owned(), config.keyring());

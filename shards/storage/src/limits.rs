@@ -82,6 +82,14 @@ pub const FREE_STEP_BYTES: u64 = 16 << 20;
 /// Runs are preallocated, and replaced ones are freed in steps, only while this many bytes stay free. Both use space
 /// for longer than necessary. It is four times the free space below which puts are refused by default.
 pub const AMPLE_FREE_BYTES: u64 = 1 << 30;
+/// On a small disk, the limit for puts is at most the disk's size divided by this number.
+pub const PUTS_LIMIT_PART: u64 = 8;
+/// Work that grows the data leaves at least the disk's size divided by this number to puts, above their limit.
+pub const HEADROOM_PART: u64 = 32;
+/// Caps that part, in bytes, so that a large disk can be used almost entirely.
+pub const HEADROOM_BYTES_MAX: u64 = 2 << 30;
+/// A merge that decompresses records checks the free space each time that it has written so many bytes.
+pub const GROWTH_CHECK_BYTES: u64 = 1 << 20;
 /// The lowest spare rate of a device, in bytes a second. At this rate a backup reads a terabyte in nine hours.
 pub const SPARE_RATE_MIN: u64 = 32_000_000;
 /// The spare rate with which an idle device starts to serve requests, in bytes a second. Six slow windows reduce it to

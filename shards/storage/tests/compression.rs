@@ -116,6 +116,57 @@ fn stored_objects_follow_the_setting_and_a_get_stays_one_read() {
     assert_eq!((ratio(&store), store.sizes().disk_bytes, damaged(&store, &model)), (None, plain_bytes, 0));
 }
 
+/// Sizes the disk so that `free` bytes are free above a reserve of a quarter of the disk.
+fn leave_above_reserve(disk: &TracedDisk, free: usize) {
+    disk.limit(1 << 40);
+    let used = (1 << 40) - rondo_storage::Disk::space(disk).expect("it has a size").free_bytes as usize;
+    disk.limit((used + free) * 4 / 3);
+}
+
+/// A store with compressed objects whose compression is off. Its disk has space for merges, but none for growth.
+fn short_of_space() -> (TracedDisk, Store, Model) {
+    let (disk, mut model) = (TracedDisk::default(), Model::new());
+    disk.put_file("other", &vec![1; 8 << 20]);
+    let mut store = open(&disk, Some(5));
+    write(&mut store, &mut model, 1, 0..200);
+    leave_above_reserve(&disk, 0);
+    set(&mut store, None);
+    (disk, store, model)
+}
+
+#[test]
+fn decompression_pauses_above_the_limit_for_puts_and_continues_with_space() {
+    let (disk, store, model) = short_of_space();
+    let before = runs(&disk);
+    store.compact().expect("nothing fits");
+    assert_eq!((runs(&disk), store.sizes().is_expansion_paused), (before, true));
+
+    leave_above_reserve(&disk, 1 << 20);
+    store.compact().expect("rewritten");
+    assert_eq!((ratio(&store), store.sizes().is_expansion_paused, damaged(&store, &model)), (None, false, 0));
+}
+
+#[test]
+fn other_rewrites_keep_objects_compressed_while_decompression_is_paused() {
+    let (disk, mut store, mut model) = short_of_space();
+    for key in 200..211 {
+        write(&mut store, &mut model, 1, [key]);
+    }
+    store.compact().expect("merged");
+    assert_eq!((store.sizes().runs, store.sizes().is_expansion_paused), (1, true));
+    store.drop_ranges(&[TokenRange::new(0, token(20))])().expect("dropped");
+    model.retain(|key, _| 20 < *key);
+    store.compact().expect("merged");
+    assert!(ratio(&store).is_some_and(|ratio| 3.0 < ratio), "{:?}", ratio(&store));
+
+    drop(store);
+    let store = open(&disk, None);
+    assert_eq!(damaged(&store, &model), 0);
+    leave_above_reserve(&disk, 1 << 20);
+    store.compact().expect("rewritten");
+    assert_eq!((ratio(&store), damaged(&store, &model)), (None, 0));
+}
+
 #[test]
 fn values_of_a_new_shape_get_a_new_dictionary() {
     let (disk, mut model) = (TracedDisk::default(), Model::new());

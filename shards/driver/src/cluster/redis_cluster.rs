@@ -130,6 +130,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::Behind
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
+        | Trouble::RewritePaused
         | Trouble::NoQuorum
         | Trouble::DiskSlow
         | Trouble::DataLost

@@ -64,6 +64,7 @@ impl Shard {
         self.sibling_keys.forget_dropped(self.core.view());
         if has_new_compression {
             self.compression.send(self.core.view(), &mut self.store_thread);
+            self.maintenance.expect_rewrite();
         }
     }
 

@@ -35,12 +35,13 @@ impl Shard {
         };
         let store = self.store_trouble().map(|_| Trouble::StoreDown);
         let backlog = self.maintenance.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
+        let paused = self.maintenance.report().sizes.store.is_expansion_paused.then_some(Trouble::RewritePaused);
         let lost = has_lost_only_copy(self.view(), self.store.wounds(), self.index, self.introduction.shards);
         let lost = (lost && !is_planted(Planted::SoleLossUnreported)).then_some(Trouble::DataLost);
         // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
         // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
-        core.filter(is_told).chain(disk).chain(store).chain(backlog).chain(lost).collect()
+        core.filter(is_told).chain(disk).chain(store).chain(backlog).chain(paused).chain(lost).collect()
     }
 
     /// Returns this shard's state report, to be passed to [`Shard::on_shard_state`] on the node's first shard.

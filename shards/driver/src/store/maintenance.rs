@@ -3,7 +3,9 @@
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::ShardSizes;
 
-use crate::limits::{BACKLOG_RUNS_PER_KEY, BACKLOG_TROUBLE_AFTER, SIZES_INTERVAL, SIZES_INTERVAL_THROTTLED};
+use crate::limits::{
+    BACKLOG_RUNS_PER_KEY, BACKLOG_TROUBLE_AFTER, QUICK_MEASUREMENTS, SIZES_INTERVAL, SIZES_INTERVAL_THROTTLED,
+};
 use crate::output::{Output, Outputs};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,6 +27,8 @@ pub(crate) struct Maintenance {
     backlog_since: Option<Instant>,
     /// True if a checkpoint has finished since the last measurement.
     is_stale: bool,
+    /// The number of measurements that still follow at the short interval.
+    quick_left: u8,
 }
 
 impl Maintenance {
@@ -33,15 +37,21 @@ impl Maintenance {
         self.is_stale = true;
     }
 
+    /// Shortens the interval of the next measurements, because compaction has new work.
+    pub(crate) fn expect_rewrite(&mut self) {
+        self.quick_left = QUICK_MEASUREMENTS;
+    }
+
     /// Requests a measurement of the shard's file sizes if one is due. They are due more often while writes are
     /// throttled.
     pub(crate) fn measure_if_due(&mut self, now: Instant, is_throttled: bool, out: &mut Outputs) {
-        let interval = if is_throttled { SIZES_INTERVAL_THROTTLED } else { SIZES_INTERVAL };
+        let interval = if is_throttled || 0 < self.quick_left { SIZES_INTERVAL_THROTTLED } else { SIZES_INTERVAL };
         let is_old = |at| self.is_stale || interval <= now - at;
         if !self.is_measuring && self.measured_at.is_none_or(is_old) {
             self.is_measuring = true;
             self.measured_at = Some(now);
             self.is_stale = false;
+            self.quick_left = self.quick_left.saturating_sub(1);
             out.push(Output::Measure);
         }
     }

@@ -111,6 +111,10 @@ impl SortedStore for CataloguedStore {
         self.catalogue.write(|writer| writer.set_full(is_full));
     }
 
+    fn set_free_min(&mut self, bytes: u64) {
+        self.store.set_free_min(bytes);
+    }
+
     fn set_compression(&mut self, settings: CompressionSettings) {
         self.store.set_compression(settings);
     }

@@ -63,6 +63,20 @@ pub struct DiskSpace {
     pub total_bytes: u64,
 }
 
+impl DiskSpace {
+    /// The free bytes below which puts are refused. `free_min_bytes` is the operator's setting.
+    pub fn puts_limit(self, free_min_bytes: u64) -> u64 {
+        free_min_bytes.min(self.total_bytes / crate::limits::PUTS_LIMIT_PART)
+    }
+
+    /// The bytes that work which grows the data must leave free: the limit for puts, and at least as much again.
+    pub fn growth_reserve(self, free_min_bytes: u64) -> u64 {
+        use crate::limits::{HEADROOM_BYTES_MAX, HEADROOM_PART};
+        let limit = self.puts_limit(free_min_bytes);
+        limit + limit.max(HEADROOM_BYTES_MAX.min(self.total_bytes / HEADROOM_PART))
+    }
+}
+
 /// One open file. Offsets and lengths of writes are multiples of [`crate::limits::PAGE_BYTES`].
 #[expect(async_fn_in_trait, reason = "one thread per shard: no future here needs to be Send")]
 #[expect(clippy::len_without_is_empty, reason = "a segment is never empty, and nobody asks")]

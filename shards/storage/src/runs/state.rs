@@ -13,6 +13,7 @@
 
 use super::RunDisk;
 use super::compaction::replaced::{Replaced, read_replaced};
+use super::compaction::room::MERGE_FREE_BYTES;
 use super::compaction::signal::CompactionSignal;
 use super::compression::{Compressor, Library};
 use super::directory::open_runs;
@@ -59,6 +60,10 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) horizon: AtomicU64,
     /// True if the disk is full and accepts no puts.
     pub(super) is_full: AtomicBool,
+    /// The free disk space that the operator requires for puts, in bytes.
+    pub(super) free_min_bytes: AtomicU64,
+    /// True while records that should be plain stay compressed, for lack of disk space.
+    pub(super) is_expansion_paused: AtomicBool,
     /// The token ranges that compaction found completely unreadable. The flag becomes true once the shard has recorded
     /// the range as lost data. Until then, compaction of that range fails.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
@@ -87,6 +92,15 @@ pub(super) enum Placement {
     /// The new run replaces the runs in the given age and token range, and changes the store's content, as in an
     /// import.
     Rewritten(Area),
+}
+
+/// Says how a new run stores the compressed records of keyspaces whose compression is off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Expansion {
+    /// The records are decompressed, so the data grows.
+    Now,
+    /// The records stay compressed until a later merge.
+    Deferred,
 }
 
 impl<D: RunDisk> StoreState<D> {
@@ -124,6 +138,8 @@ impl<D: RunDisk> StoreState<D> {
             merged_bytes,
             horizon,
             is_full,
+            free_min_bytes: AtomicU64::new(MERGE_FREE_BYTES),
+            is_expansion_paused: AtomicBool::new(false),
             unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
             inventory: Mutex::new(inventory),
@@ -176,8 +192,25 @@ impl<D: RunDisk> StoreState<D> {
     }
 
     /// Calls `write` with a run writer for the temporary file `name`, then removes that file if it still exists.
+    /// Records that are copied from other runs stay compressed, because only compaction checks that plain ones fit.
     pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
-        let compressor = Compressor::new(&self.library, self.limits.dictionaries);
+        self.write_run_with(name, Expansion::Deferred, write)
+    }
+
+    /// Like [`StoreState::write_run`], with a choice of whether records are decompressed.
+    pub(super) fn write_run_with<T>(
+        &self,
+        name: &str,
+        expansion: Expansion,
+        write: impl FnOnce(RunWriter<D>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let has_compressed = || self.run_set().parts.iter().any(|part| !part.run.table().is_empty());
+        let compressor = match expansion {
+            Expansion::Deferred if has_compressed() => {
+                Some(Compressor::never_expanding(&self.library, self.limits.dictionaries))
+            }
+            Expansion::Deferred | Expansion::Now => Compressor::new(&self.library, self.limits.dictionaries),
+        };
         let writer = RunWriter::create(&self.disk, name, &self.limits);
         let outcome = writer.and_then(|writer| write(writer.with_compressor(compressor)));
         if let Err(error) = remove_file(&self.disk, name) {

@@ -324,6 +324,10 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         }
     }
 
+    fn set_free_min(&mut self, bytes: u64) {
+        self.state.free_min_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     fn set_compression(&mut self, settings: CompressionSettings) {
         let (run_set, interval) = (self.state.run_set(), self.state.limits.dictionaries.training_interval_bytes);
         self.state.library.set(settings, run_set.parts.iter().map(|part| part.run.table()), interval);
@@ -366,6 +370,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
             runs: run_set.parts.len() as u64,
             runs_per_key: run_set.layout.depth() as u64,
             is_compacting: self.state.signal.is_busy(),
+            is_expansion_paused: self.state.is_expansion_paused.load(Ordering::Relaxed),
             write_delay_per_mib: self.state.signal.write_delay_per_mib(),
             memory_bytes: run_set.view.bytes() as u64,
             dead_objects: sum(&|part| part.run.objects_awaiting_purge(horizon)),

@@ -80,6 +80,9 @@ pub trait SortedStore: Send {
     /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
     /// within the little that is still free.
     fn set_full(&mut self, _is_full: bool) {}
+    /// Sets the free disk space that the operator requires for puts, in bytes. Compaction grows the data only well above
+    /// that.
+    fn set_free_min(&mut self, _bytes: u64) {}
     /// Sets the keyspaces whose objects are compressed. Existing objects follow in the background.
     fn set_compression(&mut self, _settings: CompressionSettings) {}
     /// The sizes of the objects of each keyspace that is compressed, or still has compressed objects.

@@ -84,6 +84,8 @@ pub struct StoreSizes {
     pub runs_per_key: u64,
     /// True while compaction has work to do.
     pub is_compacting: bool,
+    /// True while records that should be plain stay compressed, for lack of disk space.
+    pub is_expansion_paused: bool,
     /// The least time that logging one MiB must take, so that compaction can catch up. Zero without a backlog.
     pub write_delay_per_mib: Duration,
     /// The memory used by the Bloom filters, sparse indexes and block directories of the runs, in bytes.

@@ -2,7 +2,7 @@
 //! the token at which the output is split.
 
 use super::choice::{Merge, Reason};
-use crate::limits::{INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
+use crate::limits::{GROWTH_CHECK_BYTES, INDEX_ENTRY_BYTES, MERGE_AHEAD_BYTES};
 use crate::panics::lock;
 use crate::planted::{StorageBug, is_planted};
 use crate::record::Lsn;
@@ -13,7 +13,7 @@ use crate::runs::lookup::Lookup;
 use crate::runs::merged::{Merged, Newest};
 use crate::runs::name::Area;
 use crate::runs::run_set::RunSet;
-use crate::runs::state::{Placement, StoreState};
+use crate::runs::state::{Expansion, Placement, StoreState};
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::{Token, TokenRange};
 use std::io;
@@ -53,6 +53,7 @@ impl<D: RunDisk> StoreState<D> {
         merge: &Merge,
         bytes_max: u64,
         horizon: u64,
+        expansion: Expansion,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
         // Records overwritten in newer runs can only be found by an expensive lookup of each key. Drop them only if
@@ -63,7 +64,8 @@ impl<D: RunDisk> StoreState<D> {
         let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), ahead_bytes);
         let mut lookup = Lookup::new(run_set);
         let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
-        self.write_run(NEW_MERGE, |mut writer| {
+        let (mut check_at, mut is_short) = (GROWTH_CHECK_BYTES, false);
+        self.write_run_with(NEW_MERGE, expansion, |mut writer| {
             if area.first == 1 {
                 writer.set_oldest();
             }
@@ -77,7 +79,11 @@ impl<D: RunDisk> StoreState<D> {
                 {
                     writer.set_write_bytes(bytes);
                 }
-                if cut.is_before(newest.token, writer.last_token(), writer.fill(newest.entry.spot.bytes, bytes_max)) {
+                if expansion == Expansion::Now && !is_short && 1.0 < writer.fill(0, check_at) {
+                    (check_at, is_short) = (check_at + GROWTH_CHECK_BYTES, self.is_below_reserve());
+                }
+                let fill = if is_short { f64::INFINITY } else { writer.fill(newest.entry.spot.bytes, bytes_max) };
+                if cut.is_before(newest.token, writer.last_token(), fill) {
                     break;
                 }
                 if drops_replaced && matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_))) {

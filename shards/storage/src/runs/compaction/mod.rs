@@ -8,6 +8,7 @@
 //! their estimates of superseded bytes. Then it chooses a merge, writes one output run and publishes it.
 
 pub(super) mod choice;
+mod expansion;
 pub(super) mod merge;
 pub(super) mod pressure;
 pub(super) mod replaced;
@@ -19,10 +20,11 @@ use super::RunDisk;
 use super::compression::CompressionSettings;
 use super::name::Area;
 use super::run_set::RunSet;
-use super::state::StoreState;
+use super::state::{Expansion, StoreState};
 use crate::disk::DiskFile;
 use choice::{Merge, Reason, Segment, due_merges};
 use core::sync::atomic::Ordering;
+use expansion::only_expands;
 use pressure::{FULL_SPEED, pressure};
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::TokenRange;
@@ -75,11 +77,17 @@ impl<D: RunDisk> StoreState<D> {
         let due = due_merges(&segments_of(run_set, &settings), weigh, &self.limits, is_full);
         let (space, mut cut) = (self.disk.space(), None);
         let mut whole = None;
+        self.note_pause(run_set, &due, &settings, space);
         for merge in &due {
-            match fit(output_bytes(run_set, merge, &settings), space, is_full, &self.limits) {
-                Fit::Whole => whole = Some((merge, self.limits.piece_bytes)),
-                Fit::Piece(bytes) if cut.is_none() && run_set.within(merge.area).all(|part| part.run.may_punch()) => {
-                    cut = Some((merge, bytes));
+            let (fitting, expansion) = match self.fit_expanded(run_set, merge, &settings, space) {
+                Some(fitting) => (fitting, Expansion::Now),
+                None if only_expands(run_set, merge, &settings) => (Fit::None, Expansion::Deferred),
+                None => (fit(output_bytes(run_set, merge), space, is_full, &self.limits), Expansion::Deferred),
+            };
+            match fitting {
+                Fit::Whole => whole = Some((merge, self.limits.piece_bytes, expansion)),
+                Fit::Piece(bytes) if cut.is_none() && may_punch(run_set, merge) => {
+                    cut = Some((merge, bytes, expansion))
                 }
                 Fit::Piece(_) | Fit::None => probe::reach(Probe::MergeLacksSpace),
             }
@@ -89,11 +97,11 @@ impl<D: RunDisk> StoreState<D> {
                 break;
             }
         }
-        let Some((merge, bytes_max)) = whole.or(cut) else {
+        let Some((merge, bytes_max, expansion)) = whole.or(cut) else {
             return Ok(if due.is_empty() { Compacted::Idle } else { Compacted::NoRoom });
         };
         self.signal.set_pressure(if merge.reason == Reason::FullDisk { FULL_SPEED } else { self.pressure(run_set) });
-        self.merge_piece(run_set, merge, bytes_max, horizon)?;
+        self.merge_piece(run_set, merge, bytes_max, horizon, expansion)?;
         Ok(Compacted::Piece)
     }
 
@@ -108,7 +116,8 @@ impl<D: RunDisk> StoreState<D> {
 fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings) -> Vec<Segment> {
     let mut segments = Vec::new();
     for (run, part) in run_set.parts.iter().enumerate() {
-        let (area, awaits_compression) = (part.run.name.area, part.awaits_compression(settings));
+        let area = part.run.name.area;
+        let awaits_compression = part.awaits_compression(settings) || 1.0 < part.expansion(settings);
         segments.extend(part.live.iter().map(|&tokens| Segment {
             area: Area { tokens, ..area },
             run,
@@ -121,12 +130,15 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings) 
     segments
 }
 
+fn may_punch<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge) -> bool {
+    run_set.within(merge.area).all(|part| part.run.may_punch())
+}
+
 /// Estimates the output size of a merge, in bytes. This is the size of the live input records plus their key index,
-/// assuming the same ratio of index to records as in the inputs.
-fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge, settings: &CompressionSettings) -> u64 {
+/// assuming the same ratio of index to records as in the inputs, and that no record is decompressed.
+fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge) -> u64 {
     let footers = || run_set.within(merge.area).map(|part| *part.run.footer());
     let (all, records): (u64, u64) =
         (footers().map(|footer| footer.directory_at).sum(), footers().map(|footer| footer.summary_at).sum());
-    let expansion = run_set.within(merge.area).map(|part| part.expansion(settings)).fold(1.0, f64::max);
-    (expansion * merge.weight.live as f64 * all as f64 / records.max(1) as f64) as u64
+    (merge.weight.live as f64 * all as f64 / records.max(1) as f64) as u64
 }

@@ -5,16 +5,15 @@
 //!
 //! If the output does not fit, the merge writes it as several smaller files. After each file, it frees space for the
 //! next by punching holes over the input data that it has merged.
+//!
+//! A merge that decompresses records does not return the space that it takes, so it must leave a larger reserve.
 
 use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RunLimits};
 
 /// The disk space, in bytes, that compaction must leave free. A node refuses puts when less than this is free. The
 /// limit does not apply once the disk is full.
-const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk, caps the space that compaction must leave free at the disk size divided by this number. The same
-/// cap applies to the free-space threshold for refusing puts.
-const FREE_PART: u64 = 8;
+pub(in crate::runs) const MERGE_FREE_BYTES: u64 = 256 << 20;
 /// The minimum free space, in bytes, that compaction needs to write part of its output on a full disk. Smaller files do
 /// not pay off, because each has an overhead of several pages.
 const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
@@ -34,17 +33,34 @@ pub(in crate::runs) enum Fit {
 /// Decides how much of a merge's output fits on the disk. `bytes` is the estimated size of the output. `space` is
 /// `None` if the file system does not report its free space.
 pub(in crate::runs) fn fit(bytes: u64, space: Option<DiskSpace>, is_full: bool, limits: &RunLimits) -> Fit {
-    let Some(DiskSpace { free_bytes, total_bytes }) = space else { return Fit::Whole };
-    let Some(free) = free_bytes.checked_sub(HEAD_BYTES) else { return Fit::None };
-    let (whole_max, piece, piece_min) = match is_full {
+    let Some(space) = space else { return Fit::Whole };
+    let Some(free) = space.free_bytes.checked_sub(HEAD_BYTES) else { return Fit::None };
+    match is_full {
         // If the output must be split, each file may take only half of the free space. Deletes and the other shards on
         // this disk need space too.
-        true => (free, free_bytes / 2, CUT_FREE_BYTES_MIN / 2),
-        false => {
-            let half = free.saturating_sub(MERGE_FREE_BYTES.min(total_bytes / FREE_PART)) / 2;
-            (half, half, (limits.piece_bytes / 16).max(1))
-        }
-    };
+        true => choose(bytes, free, space.free_bytes / 2, CUT_FREE_BYTES_MIN / 2, limits),
+        false => fit_half(bytes, free.saturating_sub(space.puts_limit(MERGE_FREE_BYTES)), limits),
+    }
+}
+
+/// Like [`fit`], for a merge whose output is larger than its input. `free_min_bytes` is the free space that the operator
+/// requires for puts.
+pub(in crate::runs) fn fit_growth(
+    bytes: u64,
+    space: Option<DiskSpace>,
+    free_min_bytes: u64,
+    limits: &RunLimits,
+) -> Fit {
+    let Some(space) = space else { return Fit::Whole };
+    let usable = space.free_bytes.checked_sub(HEAD_BYTES + space.growth_reserve(free_min_bytes));
+    usable.map_or(Fit::None, |usable| fit_half(bytes, usable, limits))
+}
+
+fn fit_half(bytes: u64, usable: u64, limits: &RunLimits) -> Fit {
+    choose(bytes, usable / 2, usable / 2, (limits.piece_bytes / 16).max(1), limits)
+}
+
+fn choose(bytes: u64, whole_max: u64, piece: u64, piece_min: u64, limits: &RunLimits) -> Fit {
     if bytes <= whole_max {
         Fit::Whole
     } else if piece_min <= piece {

@@ -25,6 +25,10 @@ const EXAMINED_BYTES: usize = 128;
 /// So many of the examined bytes differ in random data: 101 on average, rarely fewer than 88. Base64 has at most 64.
 const RANDOM_DISTINCT_BYTES_MIN: u32 = 88;
 
+/// The epoch that a run lists for a keyspace whose compression is off. No setting has it, so the run stays due for a
+/// rewrite, and its dictionaries never serve new objects.
+const SINCE_OFF: u64 = 0;
+
 pub(crate) struct Compressor {
     library: Library,
     settings: Arc<CompressionSettings>,
@@ -33,10 +37,13 @@ pub(crate) struct Compressor {
     /// The state of each keyspace of `table`, in the same order.
     states: Vec<KeyspaceState>,
     indexes: BTreeMap<Vec<u8>, usize>,
+    /// Like `indexes`, for the keyspaces whose compression is off. `None` if their records are decompressed.
+    off_indexes: Option<BTreeMap<Vec<u8>, usize>>,
     context: CCtx<'static>,
     frame: Vec<u8>,
 }
 
+#[derive(Default)]
 struct KeyspaceState {
     current: CurrentDictionary,
     /// The tables of the current dictionary, built at its first use.
@@ -56,8 +63,18 @@ impl Compressor {
     /// Returns `None` if no keyspace is compressed.
     pub(crate) fn new(library: &Library, limits: DictionaryLimits) -> Option<Compressor> {
         let settings = library.settings().filter(|settings| !settings.is_empty())?;
-        let (table, states, indexes, context, frame) = Default::default();
-        Some(Compressor { library: library.clone(), settings, limits, table, states, indexes, context, frame })
+        Some(Compressor::with(library, settings, limits))
+    }
+
+    /// Returns a compressor that also keeps the compressed records of keyspaces whose compression is off.
+    pub(crate) fn never_expanding(library: &Library, limits: DictionaryLimits) -> Compressor {
+        let settings = library.settings().unwrap_or_default();
+        Compressor { off_indexes: Some(BTreeMap::new()), ..Compressor::with(library, settings, limits) }
+    }
+
+    fn with(library: &Library, settings: Arc<CompressionSettings>, limits: DictionaryLimits) -> Compressor {
+        let (table, states, indexes, off_indexes, context, frame) = Default::default();
+        Compressor { library: library.clone(), settings, limits, table, states, indexes, off_indexes, context, frame }
     }
 
     /// Returns the compressed form of `object`. `None` if its keyspace is not compressed, or if it does not shrink by
@@ -75,7 +92,7 @@ impl Compressor {
     /// its codec in this run. Otherwise the caller must pass the plain object to [`Compressor::compress`].
     pub(crate) fn keep(&mut self, record: &Record, entry: &Entry, source: &DictionaryTable) -> Option<Codec> {
         let Some(keyspace) = (record.kind() == Kind::Object).then(|| self.keyspace(record.key())).flatten() else {
-            return Some(Codec::Plain).filter(|plain| record.codec() == *plain);
+            return self.keep_while_off(record, entry, source);
         };
         let state = &self.states[keyspace];
         let codec = match record.codec() {
@@ -98,6 +115,32 @@ impl Compressor {
             self.table.dictionaries.retain(has_compressed);
         }
         self.table
+    }
+
+    /// Like [`Compressor::keep`], for a record that the settings do not compress.
+    fn keep_while_off(&mut self, record: &Record, entry: &Entry, source: &DictionaryTable) -> Option<Codec> {
+        let dictionary = match record.codec() {
+            Codec::Plain => return Some(Codec::Plain),
+            Codec::Zstd => None,
+            Codec::Dictionary(index) => Some(source.dictionaries.get(usize::from(index))?),
+        };
+        let name = keyspace_of_stored(record.key())?;
+        let keyspace = *self.off_indexes.as_mut()?.entry(name.to_vec()).or_insert_with_key(|name| {
+            let bytes = CompressedBytes::default();
+            self.table.keyspaces.push(TableKeyspace { name: name.clone(), since: SINCE_OFF, bytes });
+            self.states.push(KeyspaceState::default());
+            self.states.len() - 1
+        });
+        let codec = match dictionary {
+            None => Codec::Zstd,
+            Some(known) => {
+                let listed = TableDictionary { keyspace, served_bytes: 0, ..known.clone() };
+                self.list(listed, RUN_DICTIONARIES_MAX - STORE_DICTIONARIES_MAX)?
+            }
+        };
+        let bytes = CompressedBytes { plain: entry.plain_bytes.into(), stored: record.payload().len() as u64 };
+        self.count(keyspace, Some(codec), bytes);
+        Some(codec)
     }
 
     /// The index of the key's keyspace in the table. `None` if that keyspace is not compressed.

@@ -2,6 +2,7 @@
 //!
 //! A run is rewritten in three cases:
 //! - It has compressed objects of a keyspace whose compression has been turned off since, or that was dropped.
+//!   This rewrite grows the data, and waits for disk space.
 //! - It was written without compression for a keyspace that has it now, and that keyspace is a noticeable part of it.
 //!   Smaller parts wait for the next merge, because a rewrite would gain too little.
 //! - A copy of its dictionary table is damaged. The dictionaries are in memory, so no other replica is needed.
@@ -24,10 +25,12 @@ const SAMPLED_STRETCHES: usize = 8;
 const NOTICEABLE_PART: u64 = 32;
 
 impl<D: RunDisk> Part<D> {
-    /// True if the run must be rewritten. It must have been examined by [`StoreState::survey`].
+    /// True if the run must be rewritten, for another reason than [`Part::expansion`]. It must have been examined by
+    /// [`StoreState::survey`].
     pub(crate) fn awaits_compression(&self, settings: &CompressionSettings) -> bool {
         let (table, survey) = (self.run.table(), &self.run.survey);
-        let mut outdated = table.keyspaces.iter().filter(|known| settings.get(&known.name) != Some(&known.since));
+        let mut outdated =
+            table.keyspaces.iter().filter(|known| settings.get(&known.name).is_some_and(|since| *since != known.since));
         let mut noticeable = survey.shares.get().into_iter().flat_map(BTreeMap::keys);
         outdated.any(|known| known.bytes.stored < known.bytes.plain)
             || noticeable.any(|name| settings.contains_key(name) && table.keyspace(name).is_none())

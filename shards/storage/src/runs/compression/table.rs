@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DictionaryTable {
-    /// The keyspaces that had compression on when the run was written, and have objects in it.
+    /// The keyspaces that have compressed objects in the run, or any objects if their compression was on.
     pub(super) keyspaces: Vec<TableKeyspace>,
     pub(super) dictionaries: Vec<TableDictionary>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct DictionaryTable {
 #[derive(Clone, Debug)]
 pub(super) struct TableKeyspace {
     pub(super) name: Vec<u8>,
-    /// The epoch in which compression was turned on.
+    /// The epoch in which compression was turned on; 0 if it was off, and `bytes` counts only compressed objects.
     pub(super) since: u64,
     /// All objects of the keyspace in the run, also those that did not shrink.
     pub(super) bytes: CompressedBytes,
