@@ -131,6 +131,8 @@ pub enum Planted {
     GoneAtFirstSweep,
     /// Planted bug: deleted objects are purged while a member still holds hints.
     HintsHoldUpNoSweep,
+    /// Planted bug: a sweep gets its time from the wall clock of the node that proposes it.
+    SweepTrustsOneClock,
     /// Planted bug: repair keeps deleted objects that a data loss has resurrected on one replica, although the other
     /// replicas have purged them.
     DoubtIgnored,

@@ -332,6 +332,12 @@ impl ShardCore {
         i32::try_from(ahead).unwrap_or(if ahead < 0 { i32::MIN } else { i32::MAX })
     }
 
+    /// The latest time that the wall clocks of most nodes have reached, or `None` if no peer was heard recently. No
+    /// single wrong clock can advance it, so it may become a time that other nodes keep.
+    pub fn majority_time(&self, now: Now) -> Option<Hlc> {
+        self.state.clock_skew.majority_time(now)
+    }
+
     /// The reasons for which this shard refuses or delays requests.
     pub fn troubles(&self, now: Now) -> Troubles {
         self.state.troubles(now)

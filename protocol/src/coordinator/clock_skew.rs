@@ -19,6 +19,8 @@ struct PeerClock {
     offset_millis_before: i64,
     window_start: Instant,
     heard: Instant,
+    /// The peer's wall time in the message that arrived at `heard`.
+    wall: Hlc,
 }
 
 /// The offsets of all peers' clocks.
@@ -28,13 +30,13 @@ pub(crate) struct ClockSkew {
 }
 
 impl PeerClock {
-    fn new(node: NodeId, offset_millis: i64, now: Instant) -> PeerClock {
-        PeerClock { node, offset_millis, offset_millis_before: offset_millis, window_start: now, heard: now }
+    fn new(node: NodeId, wall: Hlc, offset_millis: i64, now: Instant) -> PeerClock {
+        PeerClock { node, offset_millis, offset_millis_before: offset_millis, window_start: now, heard: now, wall }
     }
 
-    fn on_clock(&mut self, offset_millis: i64, now: Instant) {
+    fn on_clock(&mut self, wall: Hlc, offset_millis: i64, now: Instant) {
         if self.window_start + CLOCK_WINDOW * 2 < now {
-            *self = PeerClock::new(self.node, offset_millis, now);
+            *self = PeerClock::new(self.node, wall, offset_millis, now);
         } else if self.window_start + CLOCK_WINDOW < now {
             self.offset_millis_before = self.offset_millis;
             self.offset_millis = offset_millis;
@@ -43,6 +45,7 @@ impl PeerClock {
             self.offset_millis = self.offset_millis.max(offset_millis);
         }
         self.heard = now;
+        self.wall = wall;
     }
 
     fn is_far(&self) -> bool {
@@ -56,9 +59,9 @@ impl ClockSkew {
     pub(crate) fn on_clock(&mut self, node: NodeId, wall: Hlc, now: Now) {
         let offset_millis = wall.millis().wrapping_sub(now.wall.millis()).cast_signed();
         match self.peers.binary_search_by_key(&node, |peer| peer.node) {
-            Ok(place) => self.peers[place].on_clock(offset_millis, now.instant),
+            Ok(place) => self.peers[place].on_clock(wall, offset_millis, now.instant),
             Err(place) if self.peers.len() < CLOCK_PEERS_MAX => {
-                self.peers.insert(place, PeerClock::new(node, offset_millis, now.instant));
+                self.peers.insert(place, PeerClock::new(node, wall, offset_millis, now.instant));
             }
             Err(_) => {} // The clocks of the other peers are enough.
         }
@@ -80,6 +83,22 @@ impl ClockSkew {
         let lower = upper.saturating_sub(usize::from(offsets.len().is_multiple_of(2)));
         let middle = [lower, upper].into_iter().filter_map(|place| offsets.get(place));
         middle.min_by_key(|offset| offset.unsigned_abs()).map_or(0, |offset| -offset)
+    }
+
+    /// Returns the latest time that most clocks have reached, of this node and its recently heard peers. Returns `None`
+    /// if no peer was heard.
+    ///
+    /// The time of a peer is the one in its last message, plus the monotonic time since. The offsets cannot serve here:
+    /// they are relative to this node's wall clock, so a step of that clock moves them all until new messages arrive.
+    pub(crate) fn majority_time(&self, now: Now) -> Option<Hlc> {
+        let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
+        let mut times: Vec<Hlc> = heard.map(|peer| peer.wall.plus(now.instant - peer.heard)).collect();
+        if times.is_empty() {
+            return None;
+        }
+        times.push(now.wall);
+        times.sort_unstable();
+        Some(times[(times.len() - 1) / 2])
     }
 
     /// Returns the peers whose clocks differ so much from this node's that either side may refuse the other's writes.
@@ -124,6 +143,24 @@ mod tests {
         assert_eq!((skew.is_ours_off(at(0)), skew.ahead_millis(at(0))), (false, -10));
         heard(&mut skew, 2, at(2000), 800);
         assert_eq!((skew.is_ours_off(at(2000)), skew.ahead_millis(at(2000))), (true, -800));
+    }
+
+    #[test]
+    fn a_step_of_one_clock_does_not_advance_the_time_of_the_majority() {
+        const STEP_MILLIS: u32 = 7_200_000;
+        let stepped = |now: Now| Now { wall: now.wall.plus(Duration::from_millis(STEP_MILLIS.into())), ..now };
+        let mut skew = ClockSkew::default();
+        assert_eq!(skew.majority_time(at(0)), None);
+        for peer in 1..=4 {
+            heard(&mut skew, peer, at(0), 0);
+            assert_eq!(skew.majority_time(stepped(at(100))), Some(at(100).wall), "the own clock, {peer} peers");
+            heard(&mut skew, peer, at(0), STEP_MILLIS.into());
+            assert_eq!(skew.majority_time(at(100)), Some(at(100).wall), "one of {peer} peers");
+            heard(&mut skew, peer, at(0), 0);
+        }
+        heard(&mut skew, 1, at(0), -i64::from(900_000));
+        assert_eq!(skew.majority_time(at(100)), Some(at(100).wall), "a clock that is behind");
+        assert_eq!(skew.majority_time(at(11_000)), None);
     }
 
     #[test]

@@ -32,6 +32,9 @@
 //! 5. An old copy of a data directory resurrects nothing. A shard that has missed two sweeps marks all its data as
 //!    wounded. Repair does not copy objects with times up to `swept` from a wounded replica. The exception is a
 //!    receiving replica that is wounded too and knows of no intact replica in the current ring.
+//! 6. The time of a sweep is one that most clocks have reached (`ShardCore::majority_time`). By invariant 3, a time in
+//!    the future would stop all writes until it has come. The proposer ensures this, and not the voters: Paxos obliges
+//!    later proposers to repeat what one voter has accepted, so voters that refuse it would block all other changes.
 //!
 //! `Topology::amended` asserts the epoch in invariant 1, and `Sweeps::with` asserts invariant 2. `Put::make` and a
 //! register's `write` assert invariant 3. Repair's `on_objects` asserts its part of invariant 5.
@@ -39,8 +42,8 @@
 //! The remaining conditions span several nodes, so the simulator checks the result. Its checker `deleted` verifies that
 //! no read returns a version whose tombstone is behind the horizon, and that all tombstones are eventually purged. A
 //! violation can also lose a write. The checker `acknowledged` detects that for the deliberately injected bug
-//! `GoneAtFirstSweep` (invariant 4). Scenario tests detect the injected bugs `HintsHoldUpNoSweep` (invariant 1) and
-//! `DoubtIgnored` (invariant 5).
+//! `GoneAtFirstSweep` (invariant 4). Scenario tests detect the injected bugs `HintsHoldUpNoSweep` (invariant 1),
+//! `DoubtIgnored` (invariant 5) and `SweepTrustsOneClock` (invariant 6).
 
 use crate::causality::Hlc;
 use crate::encoding::fields;

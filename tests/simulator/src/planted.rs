@@ -36,7 +36,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 116] = [
+    pub const ALL: [Bug; 117] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -90,6 +90,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::KeeperForgetsItsPromise),
         Bug::Protocol(ProtocolBug::GoneAtFirstSweep),
         Bug::Protocol(ProtocolBug::HintsHoldUpNoSweep),
+        Bug::Protocol(ProtocolBug::SweepTrustsOneClock),
         Bug::Protocol(ProtocolBug::DoubtIgnored),
         Bug::Protocol(ProtocolBug::StrangerAdmitted),
         Bug::Protocol(ProtocolBug::SecretsTold),

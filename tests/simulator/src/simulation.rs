@@ -150,7 +150,8 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     }
     world.heal();
     // A clock that was ahead gave times from the future; its peers believe them when the future has come.
-    let settle = SETTLE_TIME + world.profile.clock_jump * 2;
+    // The cluster must recover from a step of hours without that.
+    let settle = SETTLE_TIME + SETTLE_TIME.min(world.profile.clock_jump * 2);
     world.run(settle, |_| false)?;
     liveness::check(world)?;
     end_ring_change(world)?;

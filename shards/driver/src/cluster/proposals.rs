@@ -10,6 +10,7 @@ use rondo_protocol::cluster::gossip::{MemberView, Standing};
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::topology::{Agreement, Member, Topology, TopologyChange};
 use rondo_protocol::view::ClusterView;
 
@@ -71,10 +72,13 @@ impl Proposals {
         let has_dead =
             topology.members.iter().any(|member| said(member.id()).is_some_and(|said| 0 < said.dead_objects));
         let interval = self.sweep_interval.min(if is_disk_full { SWEEP_INTERVAL_FULL } else { Duration::MAX });
+        let is_alone = topology.members.len() == 1 || is_planted(Planted::SweepTrustsOneClock);
+        let agreed_time = if is_alone { Some(now.wall) } else { core.majority_time(now) };
         let is_time = match view.sweeps.latest.time {
             // No tombstone sweep has run yet: the first is due one interval after this node's start.
             Hlc(0) => Instant(0) + interval <= now.instant,
-            latest => latest <= now.wall.minus(interval),
+            // A node that hears no peer proposes nothing, but it still reports that the sweep is blocked.
+            latest => latest <= agreed_time.unwrap_or(now.wall).minus(interval),
         };
         let is_sweep_due = has_dead && is_time && topology.next.is_none();
         self.sweep_due_since = is_sweep_due.then(|| self.sweep_due_since.unwrap_or(now.instant));
@@ -95,13 +99,10 @@ impl Proposals {
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
             let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
-            // A node with a skewed clock must not propose a tombstone sweep, because the sweep's timestamp could lie in
-            // another member's future.
-            let is_clock_right =
-                Duration::from_millis(core.clock_ahead_millis(now).unsigned_abs().into()) < CLOCK_SKEW_MAX;
-            let may_sweep = is_sweep_due && is_clock_right && topology.members.iter().all(is_settled);
-            let time = now.wall.minus(CLOCK_SKEW_MAX);
-            remove.or_else(|| may_sweep.then_some(TopologyChange::Sweep { epoch: view.epoch, time }))
+            let may_sweep = is_sweep_due && topology.members.iter().all(is_settled);
+            // The margin keeps the sweep in the past of the nodes whose clocks are slightly behind.
+            let time = agreed_time.filter(|_| may_sweep).map(|time| time.minus(CLOCK_SKEW_MAX));
+            remove.or(time.map(|time| TopologyChange::Sweep { epoch: view.epoch, time }))
         };
         let Some(change) = change else {
             self.ready_since = None;
