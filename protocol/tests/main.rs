@@ -12,6 +12,7 @@ mod register_changes;
 mod register_votes;
 mod repair;
 mod scenarios;
+mod space_needs;
 mod support;
 mod troubles;
 mod wire;

@@ -7,6 +7,7 @@ mod advice;
 mod keyspaces;
 mod moves;
 mod recovery;
+mod space;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -37,6 +38,7 @@ use crate::jobs::calls::{CallKind, ask_from};
 use crate::keyspace_sizes::keyspace_sizes;
 use keyspaces::{keyspace_of, keyspace_settings};
 use moves::{balanced, fault_tolerance, judge, move_plan};
+use space::{ClusterSpace, check_fits};
 
 /// How long an admin command waits for members to become reachable, or to report that they know the new topology epoch.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
@@ -60,26 +62,27 @@ fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response,
     let topology = node.topology().ok_or_else(silent)?;
     let users_of = |keyspace: &str| topology.access.users_of(keyspace).into_iter().map(str::to_owned).collect();
     Ok(match order {
-        ClusterOrder::Rebalance(RebalanceOrder { weights, commit }) => {
+        ClusterOrder::Rebalance(RebalanceOrder { weights, even_if_full, commit }) => {
             let mut goal = topology.goal();
             for (name, weight) in weights {
                 goal.weights[place_of(&topology, &name)?] = weight;
             }
-            REBALANCE.respond(&move_keys(node, &topology, balanced(&topology, goal), commit)?)
+            REBALANCE.respond(&move_keys(insight, node, &topology, balanced(&topology, goal), commit, even_if_full)?)
         }
-        ClusterOrder::SetRack(RackOrder { name, rack, commit }) => {
+        ClusterOrder::SetRack(RackOrder { name, rack, even_if_full, commit }) => {
             let mut goal = topology.goal();
             goal.racks[place_of(&topology, &name)?] = rack;
-            SET_RACK.respond(&move_keys(node, &topology, balanced(&topology, goal), commit)?)
+            SET_RACK.respond(&move_keys(insight, node, &topology, balanced(&topology, goal), commit, even_if_full)?)
         }
-        ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, commit }) => {
+        ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, even_if_full, commit }) => {
             if !even_if_alive && is_there(node, &old) {
                 let remedy = "use `rondo cluster leave` to move its keys to the other nodes, or pass --even-if-alive";
                 return Err(conflict(format!("{old} is still running: {remedy}")));
             }
             place_of(&topology, &old)?;
             place_of(&topology, &new)?;
-            REPLACE.respond(&move_keys(node, &topology, topology.replaced(&old, &new).map_err(conflict)?, commit)?)
+            let goal = topology.replaced(&old, &new).map_err(conflict)?;
+            REPLACE.respond(&move_keys(insight, node, &topology, goal, commit, even_if_full)?)
         }
         ClusterOrder::Recover(order) => {
             let (change, mut plan) = recovery::plan(&topology, &order, &node.status())?;
@@ -116,34 +119,65 @@ fn obey(insight: &Insight, node: &Node, order: ClusterOrder) -> Result<Response,
                 commit_change(node, &topology, TopologyChange::DropKeyspace { name })?;
             DROP_KEYSPACE.respond(&DroppedKeyspace { epoch, can_lose, users })
         }
-        ClusterOrder::AlterKeyspace(order) => ALTER_KEYSPACE.respond(&alter_keyspace(node, &topology, &order)?),
+        ClusterOrder::AlterKeyspace(order) => {
+            ALTER_KEYSPACE.respond(&alter_keyspace(insight, node, &topology, &order)?)
+        }
     })
 }
 
-fn alter_keyspace(node: &Node, topology: &Topology, order: &KeyspaceOrder) -> Result<MovePlan, Refusal> {
+fn alter_keyspace(
+    insight: &Insight,
+    node: &Node,
+    topology: &Topology,
+    order: &KeyspaceOrder,
+) -> Result<MovePlan, Refusal> {
     let known = topology.keyspace(&order.name);
     let wanted = keyspace_of(order, known.as_ref())?;
     let is_same = known.as_ref() == Some(&wanted);
+    let adds_copies = known.as_ref().is_some_and(|known| known.replicas < wanted.replicas);
     let change = TopologyChange::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
     // Include the planned data moves in the response, because a new replication factor changes the ring. Other keyspace
     // settings do not.
     let goal = topology.amended(&change).map_err(conflict)?.goal();
-    let plan = move_plan(topology, &goal, &node.status())?;
+    let mut plan = move_plan(topology, &goal, &node.status())?;
     let compression = CompressionChange::ordered(node, topology, (&order.name, order.compression.as_deref()))?;
+    let expanded = (compression.is_some() && topology.is_compressed(&order.name)).then_some(order.name.as_str());
+    if adds_copies || expanded.is_some() {
+        let space = ClusterSpace::ask(insight, node, topology);
+        if adds_copies {
+            plan.space = space.for_move(&goal, expanded)?;
+        }
+        plan.space.extend(expanded.into_iter().flat_map(|keyspace| space.for_expansion(keyspace)));
+    }
+    if !order.even_if_full {
+        check_fits(&plan.space)?;
+    }
     let can_lose = Some(tolerance_after(node, topology, &change)?);
     let epoch = if is_same && compression.is_some() { topology.epoch } else { decide(node, change)? };
     let epoch = compression.map_or(Ok(epoch), |change| change.commit(node))?;
     Ok(MovePlan { epoch: Some(epoch), can_lose, ..plan })
 }
 
-/// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set.
-fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Result<MovePlan, Refusal> {
+/// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set. Moves that do not
+/// fit on the disks start only with `even_if_full`.
+fn move_keys(
+    insight: &Insight,
+    node: &Node,
+    topology: &Topology,
+    goal: Goal,
+    commit: bool,
+    even_if_full: bool,
+) -> Result<MovePlan, Refusal> {
     let mut plan = move_plan(topology, &goal, &node.status())?;
     if plan.steps == 0 {
         return Ok(plan);
     }
-    let change = TopologyChange::Begin { epoch: topology.epoch, goal };
+    let change = TopologyChange::Begin { epoch: topology.epoch, goal: goal.clone() };
     plan.can_lose = Some(tolerance_after(node, topology, &change)?);
+    plan.space = ClusterSpace::ask(insight, node, topology).for_move(&goal, None)?;
+    if commit && !even_if_full {
+        check_fits(&plan.space)?;
+    }
     if commit {
         plan.epoch = Some(decide(node, change)?);
     }

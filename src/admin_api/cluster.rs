@@ -59,6 +59,9 @@ pub(crate) enum ClusterOrder {
 pub(crate) struct RebalanceOrder {
     #[serde(default)]
     pub(crate) weights: BTreeMap<String, u16>,
+    /// Executes the plan even if the keys do not fit on the disks. Not sent if false: 0.3.0 refuses the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) even_if_full: bool,
     /// Executes the plan instead of only returning it.
     #[serde(default)]
     pub(crate) commit: bool,
@@ -72,6 +75,10 @@ pub(crate) struct RackOrder {
     pub(crate) name: String,
     /// The member's new rack (availability zone)
     pub(crate) rack: String,
+    /// Start the change even if the keys do not fit on the disks; puts may then be refused
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) even_if_full: bool,
     /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
     #[serde(default)]
@@ -90,6 +97,10 @@ pub(crate) struct ReplaceOrder {
     #[arg(long)]
     #[serde(default)]
     pub(crate) even_if_alive: bool,
+    /// Start the change even if the keys do not fit on the disks; puts may then be refused
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) even_if_full: bool,
     /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
     #[serde(default)]
@@ -190,6 +201,28 @@ pub(crate) struct MovePlan {
     /// Since the second release. A plan that changes nothing omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) can_lose: Option<FaultTolerance>,
+    /// Nodes up to 0.3.0 omit it.
+    #[serde(default)]
+    pub(crate) space: Vec<PlannedSpace>,
+}
+
+/// The verdict of [`PlannedSpace`] for which a change is refused.
+pub(crate) const LACKS_SPACE: &str = "lacks";
+pub(crate) const SPACE_REMEDY: &str = "Add a node (`rondo cluster replace` gives it the keys of a lost one), enlarge \
+    the disks or delete data first. With --even-if-full the change starts anyway, and puts may be refused.";
+
+/// The disk space that a change takes on one member.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct PlannedSpace {
+    pub(crate) name: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) needed_bytes: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) free_bytes: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) reserve_bytes: Option<u64>,
+    pub(crate) verdict: String,
+    pub(crate) text: String,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

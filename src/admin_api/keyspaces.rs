@@ -44,6 +44,10 @@ pub(crate) struct KeyspaceOrder {
     #[arg(long, value_name = "KIND")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) compression: Option<String>,
+    /// Raises the number of replicas even if the new copies do not fit on the disks. Only `alter` has the flag.
+    #[arg(skip)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) even_if_full: bool,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -30,7 +30,7 @@ pub(super) fn add(plan: &Plan) -> Outcome {
         let admin = node.admin_address();
         let members = call(&admin, &CLUSTER, ())?.value.members;
         let has_keys = members.iter().any(|member| member.name == *name && member.owned_vnodes != 0);
-        let order = RebalanceOrder { weights: BTreeMap::new(), commit: true };
+        let order = RebalanceOrder { weights: BTreeMap::new(), even_if_full: false, commit: true };
         if !has_keys && let Err(failure) = call(&admin, &REBALANCE, order) {
             stop_all(&mut children);
             return Err(failure);

@@ -16,6 +16,7 @@ pub(crate) mod load;
 mod questions;
 mod shown_key;
 pub(crate) mod slow;
+pub(crate) mod space;
 pub(crate) mod trend;
 
 use std::io;

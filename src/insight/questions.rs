@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Insight, big_keys, clients, evidence, hot_keys, load, slow, trend};
+use super::{Insight, big_keys, clients, evidence, hot_keys, load, slow, space, trend};
 use crate::admin_api::insight::{RecordedCommand, SlowQuery, Unanswered};
 use crate::admin_api::json_of;
 use crate::jobs::calls::{CallKind, ask_meanwhile};
@@ -32,6 +32,7 @@ pub(super) enum Question {
     },
     Load,
     Trend,
+    Space,
     /// Adds `news` to the record of commands. The answer is the whole record, unless it has the `digest`.
     Commands {
         news: Vec<RecordedCommand>,
@@ -68,6 +69,7 @@ impl Insight {
             Question::BigKeys { starts } => json_of(&big_keys::of_node(self, node, *starts)?),
             Question::Load => json_of(&load::of_node(self, node).ok_or(SILENT_SHARD)?),
             Question::Trend => json_of(&trend::of_node(self, node).ok_or(SILENT_SHARD)?),
+            Question::Space => json_of(&space::of_node(node)),
             Question::Commands { news, digest } => json_of(&self.commands.exchange(news, *digest)),
             Question::Reload => json_of(&self.settings.as_ref().ok_or("the node has no settings")?.reload(Some(node))),
         })

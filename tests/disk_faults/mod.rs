@@ -4,6 +4,7 @@
 //! Needs root and loop devices; without them each test prints `SKIPPED`.
 
 mod full;
+mod moves;
 mod unusual;
 mod volume;
 

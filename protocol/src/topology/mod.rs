@@ -11,6 +11,7 @@ mod compression;
 mod goal;
 mod quotas;
 mod readmission;
+mod space;
 pub mod sweeps;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ pub use change::{ChangeError, TopologyChange, Voters};
 pub use compression::CompressedKeyspace;
 pub use goal::Goal;
 pub use quotas::{KeyspaceQuota, QuotaChange, Quotas, UserQuota};
+pub use space::{MemberDisk, MemberSpace, SpaceNeed, SpaceVerdict};
 pub use sweeps::{Sweep, Sweeps};
 
 use crate::access::{Access, NodeKey};

@@ -37,7 +37,7 @@ use flume::Sender;
 use rondo_driver::ShardJob;
 use rondo_protocol::hot_keys::Hottest;
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::topology::DurableState;
+use rondo_protocol::topology::{DurableState, MemberSpace};
 use rondo_storage::{Keyring, NodeDir, Wound};
 
 use crate::periodic_thread::PeriodicThread;
@@ -99,6 +99,11 @@ struct Life {
 }
 
 impl Node {
+    /// The free disk space as last observed; `None` if a file system does not report it.
+    pub fn space(&self) -> Option<MemberSpace> {
+        SpaceWatch::of_node(&self.spaces)
+    }
+
     /// Sets or clears the health warning that this node has no cluster key (shared secret) in common with other
     /// members.
     pub fn set_key_apart(&self, is_apart: bool) {

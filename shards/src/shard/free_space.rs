@@ -18,8 +18,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use rondo_protocol::topology::MemberSpace;
 use rondo_storage::limits::{DISK_STALLED_AFTER, PAGE_BYTES};
-use rondo_storage::{Room, use_direct_io};
+use rondo_storage::{DiskSpace, Room, use_direct_io};
 use rustix::fs::{OFlags, fcntl_getfl};
 
 use crate::limits::{INODES_FREE_MIN, SPACE_LOOK_INTERVAL};
@@ -39,6 +40,10 @@ struct Reading {
 }
 
 impl Reading {
+    fn space(self) -> DiskSpace {
+        DiskSpace { free_bytes: self.free_bytes, total_bytes: self.total_bytes }
+    }
+
     /// Decides whether the file system has enough free bytes and inodes. `keep_free_bytes` is the required free space,
     /// capped at an eighth of the disk. To avoid flapping, the thresholds are higher if the previous result (`before`)
     /// was a shortage.
@@ -47,7 +52,7 @@ impl Reading {
         if self.total_bytes == 0 {
             return Room::Unknown;
         }
-        let keep = keep_free_bytes.min(self.total_bytes / 8);
+        let keep = self.space().puts_limit(keep_free_bytes);
         let (bytes_needed, inodes_needed) =
             if before.is_little() { (keep + keep / 4, 2 * INODES_FREE_MIN) } else { (keep, INODES_FREE_MIN) };
         let free_bytes = self.free_bytes;
@@ -63,6 +68,8 @@ impl Reading {
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
+    /// The bytes that work which grows the data must leave free.
+    reserve_bytes: AtomicU64,
     /// The free-space state: a variant of [`Room`], encoded as a number. The monitoring thread writes this field last.
     /// A reader that sees a new value here therefore also sees the new values of the other fields.
     kind: AtomicU64,
@@ -153,6 +160,7 @@ impl FreeSpace {
                 free_inodes: said.f_favail,
                 total_inodes: said.f_files,
             };
+            self.reserve_bytes.store(reading.space().growth_reserve(keep_free_bytes), Ordering::Relaxed);
             self.set(reading.judge(self.room(), keep_free_bytes));
         }
     }
@@ -163,6 +171,8 @@ impl FreeSpace {
 #[derive(Debug)]
 pub(crate) struct SpaceWatch {
     pub(crate) space: Arc<FreeSpace>,
+    /// The device number of the file system.
+    device: Option<u64>,
     _thread: PeriodicThread,
 }
 
@@ -171,6 +181,24 @@ impl SpaceWatch {
     /// thread, so that one hung file system does not block the checks of other shards.
     pub(crate) fn start(shard: usize, directory: PathBuf, keep_free_bytes: u64) -> io::Result<SpaceWatch> {
         SpaceWatch::with_interval(shard, directory, keep_free_bytes, SPACE_LOOK_INTERVAL)
+    }
+
+    /// The space of a node whose shards have these watches; `None` if a file system does not report it. New keys spread
+    /// evenly over the shards. So if these use several file systems, the one that fills first stands for all.
+    pub(crate) fn of_node(watches: &[SpaceWatch]) -> Option<MemberSpace> {
+        let scaled = |watch: &SpaceWatch| {
+            let free_bytes = match watch.space.room() {
+                Room::Unknown | Room::Gone => return None,
+                Room::Enough { free_bytes } | Room::Little { free_bytes } => free_bytes,
+                Room::NoInodes { .. } => 0,
+            };
+            let sharing = watches.iter().filter(|other| other.device == watch.device).count() as u64;
+            let scale = |bytes: u64| bytes.saturating_mul(watches.len() as u64) / sharing;
+            let reserve_bytes = scale(watch.space.reserve_bytes.load(Ordering::Relaxed));
+            Some(MemberSpace { free_bytes: scale(free_bytes), reserve_bytes })
+        };
+        let spaces: Vec<MemberSpace> = watches.iter().map(scaled).collect::<Option<_>>()?;
+        spaces.into_iter().min_by_key(|space| space.free_bytes.saturating_sub(space.reserve_bytes))
     }
 
     fn with_interval(
@@ -192,7 +220,7 @@ impl SpaceWatch {
             seen.end_look();
             ControlFlow::Continue(())
         })?;
-        Ok(SpaceWatch { space, _thread: thread })
+        Ok(SpaceWatch { space, device: inode.map(|(device, _)| device), _thread: thread })
     }
 }
 

@@ -70,6 +70,7 @@ pub(super) fn move_plan(topology: &Topology, goal: &Goal, status: &NodeStatus) -
         members: members.collect(),
         uneven_racks: plan.uneven_racks.iter().map(|rack| rack.rack.clone()).collect(),
         can_lose: None,
+        space: Vec::new(),
     })
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
-use super::members::{MoveArguments, print_can_lose};
+use super::members::{print_can_lose, print_space};
 use crate::admin_api::cluster::{CLUSTER, MovePlan};
 use crate::admin_api::json_of;
 use crate::admin_api::keyspaces::{
@@ -27,14 +27,23 @@ pub(crate) enum KeyspaceCommand {
     Create(NodeOrder<KeyspaceOrder>),
     /// Change the default settings or the number of replicas of a keyspace; the policy cannot change
     #[command(after_help = ALTER_HELP)]
-    Alter(NodeOrder<KeyspaceOrder>),
+    Alter {
+        #[command(flatten)]
+        arguments: NodeOrder<KeyspaceOrder>,
+        /// Raise the number of replicas even if the new copies do not fit on the disks; puts may then be refused
+        #[arg(long)]
+        even_if_full: bool,
+    },
     /// Delete a keyspace with all its keys
     #[command(after_help = DROP_HELP)]
     Drop {
         /// The name of the keyspace
         name: String,
+        /// Apply the change instead of only showing the plan
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
-        arguments: MoveArguments,
+        target: AdminTarget,
     },
 }
 
@@ -67,7 +76,8 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                 print_can_lose(out, answer.can_lose.as_ref())
             })
         }
-        KeyspaceCommand::Alter(NodeOrder { order, target }) => {
+        KeyspaceCommand::Alter { arguments: NodeOrder { order, target }, even_if_full } => {
+            let order = KeyspaceOrder { even_if_full, ..order };
             check_knows_compression(&order, &target)?;
             let (name, replicas) = (order.name.clone(), order.replicas);
             target.order(&ALTER_KEYSPACE, order, |out, answer| {
@@ -75,17 +85,18 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                 if let Some(replicas) = replicas.filter(|_| answer.steps != 0) {
                     print_replicas(out, answer, replicas)?;
                 }
+                print_space(out, answer)?;
                 print_can_lose(out, answer.can_lose.as_ref())
             })
         }
-        KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: true, target } } => {
+        KeyspaceCommand::Drop { name, yes: true, target } => {
             target.order(&DROP_KEYSPACE, name.clone(), |out, answer| {
                 writeln!(out, "{name} is dropped (epoch {})", answer.epoch)?;
                 print_users(out, "These users have lost their permissions for it", &answer.users)?;
                 print_can_lose(out, answer.can_lose.as_ref())
             })
         }
-        KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: false, target } } => {
+        KeyspaceCommand::Drop { name, yes: false, target } => {
             let cluster = target.call(&CLUSTER, ())?.value;
             let known: Vec<&str> = cluster.keyspaces.iter().map(|known| known.name.as_str()).collect();
             if !known.contains(&name.as_str()) {

@@ -7,8 +7,9 @@ use indicatif::{HumanBytes, HumanDuration};
 
 use super::{advice, authorities, recovery};
 use crate::admin_api::cluster::{
-    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT, MovePlan, REBALANCE,
-    RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, RecoveryOrder, ReplaceOrder, SET_RACK,
+    ABORT, ADVISE, CLUSTER, ClusterMember, ClusterReport, CommittedChange, FaultTolerance, INIT, LACKS_SPACE, MovePlan,
+    REBALANCE, RECOVER, REMOVE_MEMBER, REPLACE, RackOrder, RebalanceOrder, RecoveryOrder, ReplaceOrder, SET_RACK,
+    SPACE_REMEDY,
 };
 use crate::cli::connection::admin_port::{AdminTarget, NodeOrder};
 use crate::cli::output::report::completeness;
@@ -128,7 +129,10 @@ node is lost; if restarted, the node is rejected and must join with an empty dir
 pub(crate) struct MoveArguments {
     /// Apply the change instead of only showing the plan
     #[arg(long)]
-    pub(super) yes: bool,
+    yes: bool,
+    /// Start the change even if the keys do not fit on the disks; puts may then be refused
+    #[arg(long)]
+    even_if_full: bool,
     #[command(flatten)]
     pub(in crate::cli) target: AdminTarget,
 }
@@ -161,10 +165,11 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
 }
 
 fn rebalance(
-    MoveArguments { yes, target }: &MoveArguments,
+    MoveArguments { yes, even_if_full, target }: &MoveArguments,
     weights: impl IntoIterator<Item = (String, u16)>,
 ) -> Outcome {
-    target.order(&REBALANCE, RebalanceOrder { weights: weights.into_iter().collect(), commit: *yes }, print)
+    let order = RebalanceOrder { weights: weights.into_iter().collect(), even_if_full: *even_if_full, commit: *yes };
+    target.order(&REBALANCE, order, print)
 }
 
 /// Prints the message `done` for a command that is applied immediately, without a preview.
@@ -178,6 +183,11 @@ pub(super) fn print_can_lose(out: &mut dyn Write, can_lose: Option<&FaultToleran
     let Some(FaultTolerance { refused, text, .. }) = can_lose else { return Ok(()) };
     refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
     writeln!(out, "Afterwards: {text}")
+}
+
+/// Prints the disk space that a change takes on each member.
+pub(super) fn print_space(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
+    plan.space.iter().try_for_each(|member| writeln!(out, "{}", member.text))
 }
 
 fn init(target: &AdminTarget) -> Outcome {
@@ -252,6 +262,7 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
         _ => "All keys stay fully replicated during the move.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual rate. {copies}")?;
+    print_space(out, plan)?;
     print_can_lose(out, plan.can_lose.as_ref())?;
     for rack in &plan.uneven_racks {
         writeln!(
@@ -261,6 +272,9 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
         )?;
     }
     match plan.epoch {
+        None if plan.space.iter().any(|member| member.verdict == LACKS_SPACE) => {
+            writeln!(out, "Nothing has changed, and --yes alone is refused for lack of disk space. {SPACE_REMEDY}")
+        }
         None if io::stdout().is_terminal() => {
             writeln!(out, "Nothing has changed yet: repeat the command with --yes to apply it.")
         }

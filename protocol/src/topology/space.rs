@@ -1,0 +1,135 @@
+//! Decides whether the disks of the members can hold the keys that a ring change sends to them.
+//!
+//! A member needs space for all that it receives: it deletes the copies that it gives up only after a step has ended,
+//! and compaction frees their space later still. Sizes are estimates, which assume that the vnodes of a keyspace are
+//! equally large.
+
+use super::{Goal, Topology, ring_nodes};
+use crate::ring::{Ring, RingError};
+use std::collections::BTreeMap;
+
+/// The estimate is raised by one part in so many, for vnodes that are larger than the average.
+const MARGIN_PART: u64 = 10;
+
+/// The free disk space of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemberSpace {
+    pub free_bytes: u64,
+    /// The bytes that must stay free, so that the member keeps accepting puts.
+    pub reserve_bytes: u64,
+}
+
+/// A member's report on its disk. The default stands for a member that has not answered.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MemberDisk {
+    pub space: Option<MemberSpace>,
+    /// The disk space that a new copy of the member's keys would take, by keyspace. `None` if the member lacks keys.
+    pub keyspace_bytes: Option<BTreeMap<String, u64>>,
+}
+
+/// Says whether the data for a member fits on its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SpaceVerdict {
+    Fits,
+    /// The member's free space or the size of the data is unknown. The change may start, because it may be the repair
+    /// that the cluster needs.
+    Unknown,
+    /// The data does not fit, but the change may start: it frees more space than it takes, or it pauses by itself.
+    Tight,
+    /// The data does not fit, and the change must not start.
+    Lacks,
+}
+
+/// The disk space that a change takes on one member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SpaceNeed {
+    /// The index of the member in [`Topology::members`].
+    pub member: usize,
+    pub needed_bytes: Option<u64>,
+    pub space: Option<MemberSpace>,
+    pub verdict: SpaceVerdict,
+}
+
+impl SpaceNeed {
+    /// Compares the need with the space. `is_safe` is true if the change may start even if it does not fit.
+    pub fn judged(member: usize, needed_bytes: Option<u64>, space: Option<MemberSpace>, is_safe: bool) -> SpaceNeed {
+        let verdict = match needed_bytes.zip(space) {
+            None => SpaceVerdict::Unknown,
+            Some((needed, space)) if needed <= space.free_bytes.saturating_sub(space.reserve_bytes) => {
+                SpaceVerdict::Fits
+            }
+            Some(_) if is_safe => SpaceVerdict::Tight,
+            Some(_) => SpaceVerdict::Lacks,
+        };
+        SpaceNeed { member, needed_bytes, space, verdict }
+    }
+}
+
+/// The copies that one member receives and gives up.
+#[derive(Clone, Copy, Debug, Default)]
+struct MemberTraffic {
+    is_receiver: bool,
+    /// True if no member has reported the size of some of the copies that it receives.
+    is_unknown: bool,
+    received_bytes: u64,
+    released_bytes: u64,
+}
+
+impl Topology {
+    /// Returns the need of each member that receives keys on the way to `goal`. `disks` has a report for each member,
+    /// in their order.
+    ///
+    /// # Errors
+    /// A step of `goal` does not form a valid ring.
+    pub fn space_needs(&self, goal: &Goal, disks: &[MemberDisk]) -> Result<Vec<SpaceNeed>, RingError> {
+        let traffic = self.traffic(goal, disks)?;
+        let owns = |owners: &[u16], member: usize| owners.contains(&(member as u16));
+        let last = goal.steps.last().unwrap_or(&self.owners);
+        let roles = || (0..self.members.len()).map(|member| (owns(&self.owners, member), owns(last, member)));
+        // New members are the remedy for full disks, so the few vnodes that the others exchange must not block them.
+        let only_adds = roles().any(|role| role == (false, true))
+            && roles().all(|role| role != (true, false))
+            && self.keyspaces.iter().zip(&goal.replicas).all(|(keyspace, then)| *then <= keyspace.replicas);
+        let receivers = traffic.iter().zip(disks).enumerate().filter(|(_, (traffic, _))| traffic.is_receiver);
+        let needs = receivers.map(|(member, (traffic, disk))| {
+            let needed = traffic.received_bytes.saturating_add(traffic.received_bytes / MARGIN_PART);
+            let is_relieved =
+                traffic.received_bytes < traffic.released_bytes || only_adds && owns(&self.owners, member);
+            SpaceNeed::judged(member, (!traffic.is_unknown).then_some(needed), disk.space, is_relieved)
+        });
+        Ok(needs.collect())
+    }
+
+    fn traffic(&self, goal: &Goal, disks: &[MemberDisk]) -> Result<Vec<MemberTraffic>, RingError> {
+        let ring = Ring::from_owners(self.vnode_bits, ring_nodes(&self.members), &self.owners)?;
+        // Keyspaces with the same replication factors, before and after, move together.
+        let mut groups = BTreeMap::<(u8, u8), Vec<_>>::new();
+        for (keyspace, then) in self.keyspaces.iter().zip(&goal.replicas) {
+            groups.entry((keyspace.replicas, *then)).or_default().push(keyspace.clone());
+        }
+        let mut traffic = vec![MemberTraffic::default(); self.members.len()];
+        for ((now, then), keyspaces) in groups {
+            let (mut bytes, mut copies) = (0u64, 0u64);
+            for (share, disk) in ring.shares(now.into()).iter().zip(disks) {
+                let Some(stored) = disk.keyspace_bytes.as_ref().filter(|_| share.held != 0) else { continue };
+                let sizes = keyspaces.iter().filter_map(|keyspace| stored.get(&keyspace.name));
+                bytes = sizes.fold(bytes, |sum, size| sum.saturating_add(*size));
+                copies += share.held as u64;
+            }
+            let copy_bytes = bytes.checked_div(copies);
+            let goal = Goal { replicas: vec![then; keyspaces.len()], ..goal.clone() };
+            let group = Topology { keyspaces, ..self.clone() };
+            for moved in group.moves(&goal)? {
+                let to = &mut traffic[usize::from(moved.to)];
+                to.is_receiver = true;
+                to.is_unknown |= copy_bytes.is_none();
+                to.received_bytes = to.received_bytes.saturating_add(copy_bytes.unwrap_or(0));
+                if let Some(from) = moved.from {
+                    let released = &mut traffic[usize::from(from)].released_bytes;
+                    *released = released.saturating_add(copy_bytes.unwrap_or(0));
+                }
+            }
+        }
+        Ok(traffic)
+    }
+}

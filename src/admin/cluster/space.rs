@@ -1,0 +1,109 @@
+//! Describes the disk space that a command takes on each member, and refuses a move that does not fit.
+//!
+//! [`Topology::space_needs`] decides; this module collects the members' figures and words the result.
+
+use std::collections::BTreeMap;
+
+use indicatif::HumanBytes;
+use rondo_protocol::topology::{Goal, Member, MemberDisk, SpaceNeed, SpaceVerdict, Topology};
+use rondo_shards::Node;
+
+use crate::admin::refusals::{Refusal, conflict};
+use crate::admin_api::cluster::{LACKS_SPACE, PlannedSpace, SPACE_REMEDY};
+use crate::admin_api::insight::Unanswered;
+use crate::insight::Insight;
+use crate::insight::space::{SpaceAnswer, of_all};
+
+/// The most members whose figures a refusal lists.
+const LISTED_MAX: usize = 4;
+
+/// The figures that the members have reported about their disks.
+pub(super) struct ClusterSpace<'a> {
+    topology: &'a Topology,
+    answers: BTreeMap<String, SpaceAnswer>,
+    unanswered: Vec<Unanswered>,
+}
+
+impl<'a> ClusterSpace<'a> {
+    pub(super) fn ask(insight: &Insight, node: &Node, topology: &'a Topology) -> ClusterSpace<'a> {
+        let (answers, unanswered) = of_all(insight, node);
+        ClusterSpace { topology, answers, unanswered }
+    }
+
+    /// Describes the need of each member that receives keys on the way to `goal`. `expanded` is a keyspace whose
+    /// compression the same command turns off.
+    pub(super) fn for_move(&self, goal: &Goal, expanded: Option<&str>) -> Result<Vec<PlannedSpace>, Refusal> {
+        let disk = |member: &Member| {
+            let Some(answer) = self.answers.get(&member.name) else { return MemberDisk::default() };
+            let mut keyspace_bytes = answer.stored_bytes.clone();
+            // A receiver stores plain values if the compression is off, even if the sender still has compressed ones.
+            for (name, bytes) in keyspace_bytes.iter_mut().flatten() {
+                if !self.topology.is_compressed(name) || expanded == Some(name.as_str()) {
+                    *bytes = bytes.saturating_add(answer.saved_bytes.get(name).copied().unwrap_or(0));
+                }
+            }
+            MemberDisk { space: answer.space(), keyspace_bytes }
+        };
+        let disks: Vec<MemberDisk> = self.topology.members.iter().map(disk).collect();
+        let needs = self.topology.space_needs(goal, &disks).map_err(conflict)?;
+        let if_tight = "it may refuse puts until it has handed over other keys";
+        Ok(needs.into_iter().map(|need| self.describe(need, "the keys that it receives", if_tight)).collect())
+    }
+
+    /// Describes the need of each member that may have compressed values of `keyspace`, once they are plain.
+    pub(super) fn for_expansion(&self, keyspace: &str) -> Vec<PlannedSpace> {
+        let need = |(index, member): (usize, &Member)| match self.answers.get(&member.name) {
+            Some(answer) => {
+                Some(SpaceNeed::judged(index, Some(*answer.saved_bytes.get(keyspace)?), answer.space(), true))
+            }
+            None => Some(SpaceNeed::judged(index, None, None, true)),
+        };
+        let needs = self.topology.members.iter().enumerate().filter_map(need);
+        needs.map(|need| self.describe(need, "the plain values", "the rewrite pauses until there is space")).collect()
+    }
+
+    fn describe(&self, need: SpaceNeed, purpose: &str, if_tight: &str) -> PlannedSpace {
+        let SpaceNeed { member, needed_bytes, space, verdict } = need;
+        let name = self.topology.members[member].name.clone();
+        let needed =
+            needed_bytes.map_or("an unknown amount".to_owned(), |bytes| format!("about {}", HumanBytes(bytes)));
+        let free = match (space, self.unanswered.iter().find(|unanswered| unanswered.node == name)) {
+            (Some(space), _) => {
+                format!(
+                    "{} are free, and {} must stay free",
+                    HumanBytes(space.free_bytes),
+                    HumanBytes(space.reserve_bytes)
+                )
+            }
+            (None, Some(Unanswered { why, .. })) => format!("its free space is unknown ({why})"),
+            (None, None) => "its free space is unknown".to_owned(),
+        };
+        let (word, conclusion) = match verdict {
+            SpaceVerdict::Fits => ("fits", "That fits.".to_owned()),
+            SpaceVerdict::Unknown => ("unknown", "That may not fit: check its disk.".to_owned()),
+            SpaceVerdict::Tight => ("tight", format!("That does not fit: {if_tight}.")),
+            SpaceVerdict::Lacks => (LACKS_SPACE, "That does not fit.".to_owned()),
+        };
+        PlannedSpace {
+            text: format!("{name} needs {needed} of disk space for {purpose}; {free}. {conclusion}"),
+            name,
+            needed_bytes,
+            free_bytes: space.map(|space| space.free_bytes),
+            reserve_bytes: space.map(|space| space.reserve_bytes),
+            verdict: word.to_owned(),
+        }
+    }
+}
+
+/// Fails if a member lacks the space for its keys.
+pub(super) fn check_fits(planned: &[PlannedSpace]) -> Result<(), Refusal> {
+    let lacking: Vec<&str> =
+        planned.iter().filter(|one| one.verdict == LACKS_SPACE).map(|one| one.text.as_str()).collect();
+    let listed = lacking[..lacking.len().min(LISTED_MAX)].join(" ");
+    let others = match lacking.len() {
+        0 => return Ok(()),
+        1..=LISTED_MAX => String::new(),
+        all => format!(" In all, {all} members lack space."),
+    };
+    Err(conflict(format!("nothing was changed, because the move would fill disks. {listed}{others} {SPACE_REMEDY}")))
+}

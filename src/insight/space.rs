@@ -1,0 +1,67 @@
+//! The free disk space of each member and the size of its keyspaces, for commands that grow the data.
+
+use std::collections::BTreeMap;
+
+use rondo_protocol::topology::MemberSpace;
+use rondo_protocol::view::Keyspace;
+use rondo_shards::{Node, NodeStatus};
+use serde::{Deserialize, Serialize};
+
+use super::questions::{Answers, Question};
+use super::{Insight, share};
+use crate::admin_api::insight::Unanswered;
+use crate::keyspace_sizes::{compressed_here, stored_here};
+
+/// The answer of one member. The fields are part of the wire format.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct SpaceAnswer {
+    free_bytes: Option<u64>,
+    reserve_bytes: Option<u64>,
+    /// The disk space of each keyspace. `None` while the member lacks keys.
+    pub(crate) stored_bytes: Option<BTreeMap<String, u64>>,
+    /// The disk space that compression saves, for each keyspace with compressed values.
+    pub(crate) saved_bytes: BTreeMap<String, u64>,
+}
+
+impl SpaceAnswer {
+    pub(crate) fn space(&self) -> Option<MemberSpace> {
+        Some(MemberSpace { free_bytes: self.free_bytes?, reserve_bytes: self.reserve_bytes? })
+    }
+}
+
+/// Returns the answers by the names of the members. Members of version 0.3.0 or earlier do not answer.
+pub(crate) fn of_all(insight: &Insight, node: &Node) -> (BTreeMap<String, SpaceAnswer>, Vec<Unanswered>) {
+    let Answers { of, mut unanswered } = insight.ask_all::<SpaceAnswer>(node, &Question::Space);
+    // Their error lists all the questions that they know, which is too long for a plan.
+    for member in unanswered.iter_mut().filter(|member| member.why.contains("unknown variant")) {
+        member.why = "its version does not report it".to_owned();
+    }
+    (of.into_iter().collect(), unanswered)
+}
+
+pub(super) fn of_node(node: &Node) -> SpaceAnswer {
+    let (status, space) = (node.status(), node.space());
+    let saved = |keyspace: &Keyspace| {
+        let bytes = compressed_here(&status, keyspace);
+        (bytes.stored < bytes.plain).then(|| (keyspace.name.clone(), bytes.plain - bytes.stored))
+    };
+    SpaceAnswer {
+        free_bytes: space.map(|space| space.free_bytes),
+        reserve_bytes: space.map(|space| space.reserve_bytes),
+        stored_bytes: (status.sync.wounded_vnodes == 0).then(|| stored_bytes(&status)),
+        saved_bytes: status.view.keyspaces.iter().filter_map(saved).collect(),
+    }
+}
+
+/// Divides the node's live bytes among the keyspaces, in the proportions of the catalogue.
+fn stored_bytes(status: &NodeStatus) -> BTreeMap<String, u64> {
+    let keyspaces = &status.view.keyspaces;
+    // The catalogue is some seconds old. One byte more gives equal parts to keyspaces that it has not counted yet.
+    let counted = |keyspace: &Keyspace| {
+        1.0 + stored_here(status, keyspace).bytes as f64 / compressed_here(status, keyspace).ratio().unwrap_or(1.0)
+    };
+    let all: f64 = keyspaces.iter().map(counted).sum();
+    let live: u64 = status.shards.iter().map(|shard| shard.store.live_bytes + shard.store.memtable_bytes).sum();
+    let part = |keyspace: &Keyspace| (share(counted(keyspace), all) * live as f64) as u64;
+    keyspaces.iter().map(|keyspace| (keyspace.name.clone(), part(keyspace))).collect()
+}
