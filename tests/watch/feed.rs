@@ -170,20 +170,19 @@ fn a_resume_after_a_restart_of_the_node_reads_only_later_writes() {
     let mut cluster = TestCluster::start(1, 1);
     let (client, mut expected, mut mirror) = (cluster.connect(), Mirror::default(), Mirror::default());
     write(&client, 0..5000, Some("old"), &mut expected);
-    // A resume reaches back by a few seconds.
     let wanted = FeedWanted::new().from_now(true);
     let scanned = |cluster: &TestCluster| metric(cluster.nodes()[0].admin, "rondo_feed_scanned_keys_total");
     mirror.resume(&client, &wanted, &patient());
     assert_eq!((mirror.resets, scanned(&cluster)), (0, 0.0), "a feed from now reads nothing");
+    // A resume reaches back by a few seconds. The wait counts events, because shards publish their metrics late.
     assert!(eventually(|| {
-        let before = scanned(&cluster);
+        mirror.events = 0;
         mirror.resume(&client, &wanted, &patient());
-        scanned(&cluster) == before
+        mirror.events == 0
     }));
     write(&client, 0..10, Some("new"), &mut expected);
     cluster.node(0).stop();
     cluster.node(0).restart();
-    mirror.events = 0;
     mirror.resume(&client, &wanted, &patient());
     assert!(eventually(|| 10.0 <= scanned(&cluster)));
     assert_eq!((mirror.events, scanned(&cluster)), (10, 10.0));
