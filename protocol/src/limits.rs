@@ -517,11 +517,15 @@ pub const LINKS_WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Shortest time between two rounds of gossip.
 pub const GOSSIP_ROUND_MIN: Duration = Duration::from_secs(1);
 /// The interval between gossip rounds, per cluster member. The total is at least `GOSSIP_ROUND_MIN`. It grows with the
-/// cluster, because each round sends a four-byte version number for every member.
-pub const GOSSIP_ROUND_PER_NODE: Duration = Duration::from_millis(2);
+/// cluster, because each round sends a four-byte version number for every member. A member sends the most in the
+/// largest cluster that still has the shortest round, because the heartbeats of its gossip links fall from there on.
+pub const GOSSIP_ROUND_PER_NODE: Duration = Duration::from_millis(3);
 /// The interval at which a member gossips its state again even if unchanged, per cluster member. The total is at least
 /// `GOSSIP_ROUND_MIN`. It grows with the cluster, because every state is sent to all members.
-pub const GOSSIP_SAY_AGAIN_PER_NODE: Duration = Duration::from_millis(30);
+///
+/// Versions up to 0.3.0 suspect a member whose state is older than 70 ms per member, or more in clusters below 500
+/// members. This interval and the ten rounds that a state may need to arrive must not exceed that.
+pub const GOSSIP_SAY_AGAIN_PER_NODE: Duration = Duration::from_millis(40);
 /// Maximum number of member states that one gossip message carries, and that it requests. The rest follow later.
 pub const GOSSIP_NEWS_MAX: usize = 256;
 /// Maximum number of unreachable shards that a member lists in its gossip. That is enough to report a whole failed

@@ -87,8 +87,8 @@ enum Command {
     },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
-        /// The cluster sizes to measure, one after the other.
-        #[arg(default_values_t = [3, 100, 1000])]
+        /// The cluster sizes to measure, one after the other. The traffic of a member is highest at 333.
+        #[arg(default_values_t = [3, 100, 333, 1000])]
         members: Vec<usize>,
         /// The random seed.
         #[arg(long, default_value_t = 0)]
