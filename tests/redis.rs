@@ -96,7 +96,8 @@ fn counters_and_locks_hold_whichever_node_is_asked() {
     counts.dedup();
     assert_eq!(counts.len(), acknowledged, "no number is given twice");
     let last = counts.last().copied().unwrap_or_default();
-    assert!(last <= acknowledged + unknown && 0 < acknowledged, "{last} of {acknowledged} and {unknown}: {said:?}");
+    assert!(last <= acknowledged + unknown, "{last} of {acknowledged} and {unknown}: {said:?}");
+    assert!(said.len() * EACH <= 2 * acknowledged, "fewer than half of the increments are acknowledged: {said:?}");
     assert!(locks <= 1, "one client holds the lock");
 }
 

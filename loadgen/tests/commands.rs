@@ -240,13 +240,17 @@ fn gets_go_to_the_rack_of_the_load_generator() {
     assert!(!loaded.contains(&0), "puts go to all racks: {loaded:?}");
     check(&servers[0], "verify --keys 60 --timeout 60s --rack rack-1", 0);
     assert_eq!(requests(), [loaded[0], loaded[1] + 60, loaded[2]]);
-    // The library passes over a late replica, so on a busy machine a run may use other racks too.
-    let stays_in_rack = |_| {
+    // The library passes over a late replica, so on a busy machine a run may use other racks too. Without the option,
+    // a rack gets about a third of the gets.
+    let gets_in_rack = |_| {
         let before = servers[2].requests();
         check(&servers[2], "verify --client --depth 1 --keys 12 --timeout 60s --rack rack-2", 0);
-        12 <= servers[2].requests() - before
+        servers[2].requests() - before
     };
-    assert!((0..200).any(stays_in_rack));
+    let runs: Vec<_> = (0..40).map(gets_in_rack).collect();
+    let whole = runs.iter().filter(|gets| 12 <= **gets).count();
+    println!("gets in the rack, of 12 in each run: {runs:?}");
+    assert!(runs.len() <= 2 * whole, "fewer than half of the runs stay in the rack");
     let refused = loadgen(&servers[0], "verify --rack rack-3");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("the cluster has rack-0, rack-1, rack-2"));
 }

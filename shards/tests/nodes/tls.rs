@@ -162,16 +162,19 @@ fn the_first_request_over_tls_need_not_wait_for_a_late_confirmation() {
     let (node, certificate) = certified_node(data.path());
     let mut hello = Vec::new();
     ClientHello::new("test", None).encode(0, &mut hello);
-    let greeted_within = || {
+    let greeted_within = |is_nodelay| {
         let mut client = TlsClient::new(certificate.clone(), node.status().listen);
+        client.stream.sock.set_nodelay(is_nodelay).expect("a TCP socket");
         let begin = Instant::now();
         client.send(&hello);
         assert!(matches!(client.reply(), ClientReply::Hello(_)));
         begin.elapsed()
     };
-    // A busy machine delays some of them. The kernel would delay each by 40 ms.
-    let quickest = (0..50).map(|_| greeted_within()).find(|time| *time < Duration::from_millis(30));
-    assert!(quickest.is_some(), "each connection waited");
+    // Without `TCP_NODELAY`, the request waits until the end of the handshake is acknowledged, which the kernel would
+    // delay by 40 ms. A busy machine delays both kinds of connection alike.
+    let mut waits: Vec<_> = (0..51).map(|_| greeted_within(false).saturating_sub(greeted_within(true))).collect();
+    waits.sort();
+    assert!(waits[waits.len() / 2] < Duration::from_millis(20), "{waits:?}");
     assert!(node.stop(LONG).is_clean);
 }
 
