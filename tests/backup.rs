@@ -7,6 +7,7 @@ use std::process::Output;
 use std::time::{Duration, SystemTime};
 
 use rondo_client::blocking::Client;
+use rondo_test_common::repeat_on_failure;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -320,8 +321,8 @@ fn ctrl_c_ends_the_job_of_a_backup_or_scrub_and_leaves_nothing_that_counts() {
     let dir = to.display().to_string();
     let backup = ["backup", "create", "--full", "--to", &dir];
     for (kind, arguments) in [("backup", &backup[..]), ("scrub", &["scrub", "--share", "1"])] {
-        // A job may be done before the signal comes.
-        let cancelled = (0..10).find_map(|_| interrupt(admin, arguments)).expect("one was slow enough");
+        let attempt = || interrupt(admin, arguments).ok_or_else(|| format!("the {kind} ended before the signal"));
+        let cancelled = repeat_on_failure(10, attempt);
         assert_eq!(cancelled.status.code(), Some(130), "{kind}: {cancelled:?}");
         assert!(words(&cancelled).contains("cancelling"), "{kind}: {cancelled:?}");
         let last = &jobs(admin)["jobs"][0];

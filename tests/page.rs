@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_client::Operation;
+use rondo_test_common::repeat_on_failure;
 
 use crate::support;
 use crate::support::account::{Account, Load, patient};
@@ -61,7 +62,7 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
     browser.wait_for(&reads("whereabouts", "^Token"));
 
     // A machine that is busy with other things may need a second try.
-    let is_shown_in_time = |_| {
+    repeat_on_failure(3, || {
         cluster.node(2).kill();
         let killed = Instant::now();
         browser.wait_for("document.querySelector('#racks .away[data-node=n2]')");
@@ -73,9 +74,8 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
         cluster.node(2).launch();
         browser.wait_for("!document.querySelector('#racks .away')");
         browser.wait_for(&reads("sentence", "^All is well"));
-        shown <= SHOWN_WITHIN
-    };
-    assert!((0..3).any(is_shown_in_time), "a node that went was shown late each time");
+        if shown <= SHOWN_WITHIN { Ok(()) } else { Err(format!("a killed node was shown after {shown:.1?}")) }
+    });
     assert_eq!(browser.console(), Vec::<String>::new());
 }
 
@@ -91,15 +91,15 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     browser.wait_for(&reads("sentence", "^All is well"));
     browser.wait_for("document.querySelector('#history svg')");
     // The first answers after the restart may still add rows. A page that leaks grows in every round.
-    let stays_the_same = |_| {
+    repeat_on_failure(5, || {
         let elements =
             || browser.run("performance.clearResourceTimings(); return document.querySelectorAll('*').length");
         let before = elements();
         browser.wait_for("performance.getEntriesByType('resource').some(({ name }) => name.endsWith('/cluster/slow'))");
         browser.wait_for("performance.getEntriesByType('resource').length > 8");
-        elements() == before
-    };
-    assert!((0..5).any(stays_the_same), "the page grew in each round");
+        let after = elements();
+        if after == before { Ok(()) } else { Err(format!("the page went from {before} to {after} elements")) }
+    });
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rondo_test_common::repeat_on_failure;
 use serde_json::json;
 
 use crate::support::python::python_with;
@@ -109,7 +110,13 @@ fn a_flush_empties_the_database_on_all_nodes_and_nothing_that_is_written_afterwa
     };
     let keys: String = (0..1500).map(|number| format!("SET key{number} 1\n")).collect();
     // On a machine that is busy with other tests, replicas may answer too late.
-    assert!(eventually(|| ask(0, &format!("{keys}DBSIZE")).ends_with("+OK :1500 +OK ")));
+    repeat_on_failure(10, || {
+        let replies = ask(0, &format!("{keys}DBSIZE"));
+        if replies.ends_with("+OK :1500 +OK ") {
+            return Ok(());
+        }
+        Err(format!("not all keys were stored: {:.200}", replies.replace("+OK ", "")))
+    });
     assert_eq!(ask(1, "FLUSHDB\nSET key7 2"), "+OK +OK +OK ");
     assert_eq!(ask(2, "DBSIZE\nGET key7\nGET key8"), ":1 $1 2 $-1 +OK ");
     assert_eq!(ask(2, "SELECT 1\nSET a 1\nFLUSHALL\nDBSIZE\nSELECT 0\nDBSIZE"), "+OK +OK +OK :0 +OK :0 +OK ");

@@ -7,6 +7,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use rondo_test_common::repeated;
+
 use crate::support::python::python_with;
 use crate::support::{TestCluster, skip};
 
@@ -84,6 +86,7 @@ fn the_tests_of_redis_pass() {
     let mut failed: Vec<&str> = text.lines().filter(|line| line.starts_with("failed ")).collect();
     if !failed.is_empty() {
         // The tests of expiry assume that a few writes take less than a fraction of a second, which a busy disk breaks.
+        repeated(&format!("unit/expire runs again after: {}", failed.join("; ")));
         let again = self::text(&run(&["unit/expire"]));
         let passes = |name: &str| again.lines().any(|line| line.strip_prefix("ok ") == Some(name));
         failed.retain(|line| !line.match_indices(": ").any(|(end, _)| passes(&line["failed ".len()..end])));

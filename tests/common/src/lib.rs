@@ -10,4 +10,4 @@ pub mod raw;
 mod skip;
 
 pub use ask::{SOON, eventually, http, http_get, http_within};
-pub use skip::skip;
+pub use skip::{repeat_on_failure, repeated, skip};
