@@ -293,9 +293,18 @@ pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// How long requests are retried while the object storage has never answered. It is short, because the address may be
 /// wrong.
 pub(crate) const S3_FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// How long the check of a schedule's place, and the abort of an upload, retry their requests. The check must end within
+/// [`CALL_WITHIN`].
+pub(crate) const S3_BRIEF_RETRY_MAX: Duration = Duration::from_secs(10);
+/// How long optional writes to a name are left out after the server has limited their rate. A refused write takes about
+/// a second, so a backup waits for a tenth of its time at most.
+pub(crate) const S3_RATE_LIMIT_COUNTS_FOR: Duration = Duration::from_secs(15);
+/// The largest object that is compared with the stored one after its write was refused for the rate. It covers the
+/// marker file of a repository, which all members write.
+pub(crate) const S3_COMPARED_BYTES_MAX: usize = 4096;
 /// The first pause between two attempts of a request to object storage. It doubles after each attempt.
 pub(crate) const S3_RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest pause between two attempts. Some servers accept only one write to a name in each second.
+/// The longest pause between two attempts, before jitter. Some servers accept only one write to a name in each second.
 pub(crate) const S3_RETRY_PAUSE_MAX: Duration = Duration::from_millis(1500);
 /// How often `rondo lock` checks that its command is running and that it holds the lock.
 pub(crate) const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);

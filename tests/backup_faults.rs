@@ -7,20 +7,25 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
-use crate::support::TestCluster;
 use crate::support::backup::options;
 use crate::support::faulty_s3::{FaultyS3, S3Fault};
 use crate::support::shell::{Shell, first_word};
+use crate::support::{TestCluster, eventually};
 
 const CREATE: &str = "rondo backup create --cluster --to PLACE";
 const KEYS: u64 = 40;
 
 /// Starts one node whose backups go to a faulty server.
 fn node_with_s3() -> (TestCluster, Shell, FaultyS3) {
-    let (mut cluster, s3) = (TestCluster::lay_out(1, 1), FaultyS3::start());
+    cluster_with_s3(1, 1)
+}
+
+fn cluster_with_s3(nodes: usize, shards: usize) -> (TestCluster, Shell, FaultyS3) {
+    let (mut cluster, s3) = (TestCluster::lay_out(nodes, shards), FaultyS3::start());
     let environment = s3.environment();
     cluster.configure("vnode-bits = 4\n");
-    cluster.node(0).launch_under(&[&["env"][..], &environment.each_ref().map(String::as_str)].concat());
+    let wrapper = [&["env"][..], &environment.each_ref().map(String::as_str)].concat();
+    (0..nodes).for_each(|index| cluster.node(index).launch_under(&wrapper));
     cluster.init();
     let mut shell = Shell::beside(&cluster);
     shell.environment.extend(environment);
@@ -104,6 +109,69 @@ fn a_wrong_answer_at_any_request_breaks_no_chain_and_restores_nothing_older() {
                 }
             }
         }
+    }
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn backups_a_schedule_and_pruning_work_with_one_change_a_second_to_each_name() {
+    let (cluster, shell, s3) = cluster_with_s3(3, 2);
+    s3.limit_changes_of_each_name();
+    put_all(&cluster, "first");
+    shell.run(CREATE);
+    put_all(&cluster, "second");
+    let first: Vec<String> = s3.objects().into_keys().filter(|key| key.ends_with("manifest")).collect();
+    shell.run("sudo rondo backup schedule --to PLACE --every 1h --keep 14d");
+    shell.run("sudo rondo backup schedule --to PLACE --every 2s --full-every 1s --keep 2s");
+    assert!(eventually(|| first.iter().all(|key| !s3.objects().contains_key(key))), "the schedule does not prune");
+    shell.run("sudo rondo backup schedule --off");
+    assert!(s3.objects().keys().all(|key| !key.contains("probe")));
+    shell.wait_for(&format!("{CREATE} --full"), 0, "");
+    shell.wait_for("rondo backup prune PLACE --keep 1s", 0, "; 3 kept");
+    assert!(restores(&shell, "latest", "after pruning"));
+}
+
+#[test]
+fn a_backup_does_not_wait_to_repeat_the_marker_or_its_unfinished_manifest() {
+    let (cluster, shell, s3) = cluster_with_s3(1, 2);
+    put_all(&cluster, "value");
+    shell.run(CREATE);
+    // The node finds no marker, as if another member wrote it at the same time.
+    let (manifests, mut has_marked) = (Arc::new(AtomicUsize::new(0)), false);
+    let counted = Arc::clone(&manifests);
+    s3.set_rule(move |request| {
+        let is_marker = request.method == "PUT" && request.key == "shop/repository";
+        let is_manifest = request.method == "PUT" && request.key.ends_with("manifest");
+        has_marked |= is_marker;
+        if is_marker || is_manifest && counted.fetch_add(1, Ordering::SeqCst) == 0 {
+            return Some(S3Fault::Error(429, "SlowDown"));
+        }
+        (!has_marked).then_some(S3Fault::EmptyListing)
+    });
+    shell.run(&format!("{CREATE} --full"));
+    assert_eq!(manifests.load(Ordering::SeqCst), 3, "twice for the first of two runs, and once at the end");
+    assert!(restores(&shell, "latest", "after refused writes"));
+}
+
+#[test]
+fn the_check_of_a_schedule_and_the_abort_of_an_upload_outlast_a_busy_server() {
+    let (cluster, shell, s3) = node_with_s3();
+    put_all(&cluster, &"x".repeat(140_000));
+    let mut aborts = 0;
+    s3.set_rule(move |request| match (&*request.method, request.query.contains_key("uploadId")) {
+        ("POST", true) => Some(S3Fault::Error(403, "AccessDenied")),
+        ("DELETE", true) => {
+            aborts += 1;
+            (aborts == 1).then_some(S3Fault::Error(503, "SlowDown"))
+        }
+        _ => None,
+    });
+    assert!(shell.try_run(CREATE).1.contains("AccessDenied"));
+    assert_eq!(s3.open_uploads(), 0);
+    for fault in [S3Fault::Error(429, ""), S3Fault::Error(503, "ServiceUnavailable")] {
+        let mut failed = BTreeSet::new();
+        s3.set_rule(move |request| failed.insert((request.method.clone(), request.key.clone())).then_some(fault));
+        shell.run("sudo rondo backup schedule --to PLACE --every 1h --keep 14d");
     }
 }
 

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use rondo_storage::backup::{BackupError, Medium};
 use serde::{Deserialize, Serialize};
 
 use super::directory;
 use super::s3::{S3Address, S3Bucket};
+use super::s3_retry::RetryPolicy;
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(try_from = "PathBuf", into = "String")]
@@ -21,31 +21,25 @@ pub(crate) enum Location {
 impl Location {
     /// Opens the backup directory or S3 bucket, for a command that reads or prunes backups.
     pub(crate) fn open(&self) -> Result<Medium, BackupError> {
-        self.open_until(Arc::default(), false)
+        self.connect(RetryPolicy::Patient { stop: Arc::default() }, false)
     }
 
-    /// Opens the backup directory or S3 bucket for a node whose data directory is `data`. Setting `stop` cancels the
-    /// retries against an unreachable S3 server. `is_known` is true if the node has used the location before, so that its
-    /// address is right and an outage is waited out from the first request on.
-    pub(crate) fn open_for_node(
-        &self,
-        data: &Path,
-        stop: Arc<AtomicBool>,
-        is_known: bool,
-    ) -> Result<Medium, BackupError> {
+    /// Opens the backup directory or S3 bucket for a node whose data directory is `data`. `is_known` is true if the node
+    /// has used the location before, so that its address is right and an outage is waited out from the first request on.
+    pub(crate) fn open_for_node(&self, data: &Path, retry: RetryPolicy, is_known: bool) -> Result<Medium, BackupError> {
         match self {
             Location::Directory(path) => {
                 directory::resolve(path, data).map(Medium::Directory).map_err(BackupError::unfit)
             }
-            Location::Bucket(_) => self.open_until(stop, is_known),
+            Location::Bucket(_) => self.connect(retry, is_known),
         }
     }
 
-    fn open_until(&self, stop: Arc<AtomicBool>, is_known: bool) -> Result<Medium, BackupError> {
+    fn connect(&self, retry: RetryPolicy, is_known: bool) -> Result<Medium, BackupError> {
         Ok(match self {
             Location::Directory(path) => Medium::Directory(path.clone()),
             Location::Bucket(address) => {
-                Medium::Bucket(Arc::new(S3Bucket::connect(address, stop, is_known).map_err(BackupError::unfit)?))
+                Medium::Bucket(Arc::new(S3Bucket::connect(address, retry, is_known).map_err(BackupError::unfit)?))
             }
         })
     }

@@ -13,6 +13,7 @@ mod record;
 pub(crate) mod retention;
 mod s3;
 mod s3_failure;
+mod s3_retry;
 pub(crate) mod schedule;
 mod scheduled_place;
 
@@ -21,4 +22,5 @@ pub(crate) use choice::{ChosenBackup, LATEST, find_backup, vanished};
 pub(crate) use common::CommonBackup;
 pub(crate) use location::Location;
 pub(crate) use record::{BackupRecord, RecordFile, age_line, last_backup};
+pub(crate) use s3_retry::RetryPolicy;
 pub(crate) use scheduled_place::ScheduledPlace;

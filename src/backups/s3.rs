@@ -3,11 +3,12 @@
 //! Credentials come only from the environment of the process, so they appear in no admin request, cluster topology or
 //! log.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -19,9 +20,8 @@ use rondo_storage::backup::{Bucket, ListedFile, MultipartUpload};
 use tokio::runtime::Runtime;
 
 use super::s3_failure::{KEYS, S3Failure};
-use crate::limits::{
-    S3_CONNECT_WITHIN, S3_FIRST_ANSWER_WITHIN, S3_OUTAGE_MAX, S3_REQUEST_WITHIN, S3_RETRY_PAUSE_MAX, S3_RETRY_PAUSE_MIN,
-};
+use super::s3_retry::{RetryPolicy, retry_pause};
+use crate::limits::{S3_COMPARED_BYTES_MAX, S3_CONNECT_WITHIN, S3_RATE_LIMIT_COUNTS_FOR, S3_REQUEST_WITHIN};
 
 /// The environment variable that allows fetching S3 credentials from the machine's instance metadata service.
 const INSTANCE_ROLE: &str = "RONDO_S3_INSTANCE_ROLE";
@@ -49,7 +49,9 @@ pub(super) struct S3Bucket {
     /// True once the S3 server has answered a request. Until then, requests are not retried for long, so that a wrong
     /// address fails quickly.
     has_answered: AtomicBool,
-    stop: Arc<AtomicBool>,
+    retry: RetryPolicy,
+    /// The names to which the server has recently refused a write for the rate, with the time of the refusal.
+    rate_limited: Mutex<BTreeMap<String, Instant>>,
 }
 
 struct S3Upload {
@@ -107,7 +109,7 @@ impl fmt::Display for S3Address {
 
 impl S3Bucket {
     /// Builds the client without sending a request. `has_answered` is true if the server is known to have answered before.
-    pub(super) fn connect(address: &S3Address, stop: Arc<AtomicBool>, has_answered: bool) -> Result<S3Bucket, String> {
+    pub(super) fn connect(address: &S3Address, retry: RetryPolicy, has_answered: bool) -> Result<S3Bucket, String> {
         let time = |time: std::time::Duration| format!("{}s", time.as_secs());
         let mut builder = AmazonS3Builder::from_env()
             .with_bucket_name(&address.bucket)
@@ -136,32 +138,64 @@ impl S3Bucket {
         let runtime = runtime.map_err(|error| format!("cannot connect to {url}: {error}"))?;
         let store = builder.clone().build().map_err(|error| format!("cannot connect to {url}: {error}"))?;
         let (prefix, has_answered) = (address.prefix.clone(), AtomicBool::new(has_answered));
-        Ok(S3Bucket { url, prefix, store, builder, checksummed: OnceLock::new(), runtime, secrets, has_answered, stop })
+        let (checksummed, rate_limited) = (OnceLock::new(), Mutex::default());
+        Ok(S3Bucket { url, prefix, store, builder, checksummed, runtime, secrets, has_answered, retry, rate_limited })
     }
 
     fn path_of(&self, name: &str) -> ObjectPath {
         self.prefix.parts().chain(name.split('/').filter(|part| !part.is_empty()).map(Into::into)).collect()
     }
 
-    /// Sends a request to the S3 server. During an outage, retries it for up to [`S3_OUTAGE_MAX`].
+    /// Sends a request to the S3 server, and retries it as the bucket's policy allows.
     fn send<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T, S3Failure> {
-        let (began, mut pause) = (Instant::now(), S3_RETRY_PAUSE_MIN);
+        self.send_with(&self.retry, request)
+    }
+
+    fn send_with<T>(
+        &self,
+        retry: &RetryPolicy,
+        request: impl AsyncFn() -> object_store::Result<T>,
+    ) -> Result<T, S3Failure> {
+        let (began, mut retries) = (Instant::now(), 0);
         loop {
             let answer = self.runtime.block_on(request()).map_err(|error| S3Failure::of(&error, &self.secrets));
             self.has_answered.fetch_or(answer.as_ref().err().is_none_or(S3Failure::is_answer), Ordering::Relaxed);
             let Err(failure) = answer else { return answer };
-            let limit = if self.has_answered.load(Ordering::Relaxed) { S3_OUTAGE_MAX } else { S3_FIRST_ANSWER_WITHIN };
-            let is_first = pause == S3_RETRY_PAUSE_MIN;
-            if !failure.may_pass() || self.stop.load(Ordering::Acquire) || !is_first && limit <= began.elapsed() {
+            if !retry.allows(&failure, self.has_answered.load(Ordering::Relaxed), began, retries) {
                 return Err(failure);
             }
-            if is_first {
+            if retries == 0 && failure.is_rate_limit() {
+                tracing::info!(url = self.url, "object storage limits the rate of requests; retrying");
+            } else if retries == 0 {
                 let error = io::Error::from(failure);
                 tracing::warn!(url = self.url, %error, "a request to object storage failed; retrying");
             }
-            std::thread::sleep(pause);
-            pause = S3_RETRY_PAUSE_MAX.min(2 * pause);
+            std::thread::sleep(retry_pause(retries));
+            retries += 1;
         }
+    }
+
+    /// Makes one attempt to write an object. A write that is refused for the rate succeeds if the object has this content
+    /// already. So the members need not take turns to write the same marker file into a new repository.
+    async fn put(&self, name: &str, bytes: &Bytes) -> object_store::Result<()> {
+        let path = self.path_of(name);
+        let Err(error) = self.writer().put(&path, bytes.clone().into()).await else { return Ok(()) };
+        if !S3Failure::of(&error, &self.secrets).is_rate_limit() {
+            return Err(error);
+        }
+        self.rate_limited().insert(name.to_owned(), Instant::now());
+        let stored = async {
+            let one_more = GetOptions::default().with_range(Some(0..bytes.len() as u64 + 1));
+            self.store.get_opts(&path, one_more).await?.bytes().await
+        };
+        let is_stored = bytes.len() <= S3_COMPARED_BYTES_MAX && stored.await.is_ok_and(|stored| stored == *bytes);
+        if is_stored { Ok(()) } else { Err(error) }
+    }
+
+    fn rate_limited(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let mut names = self.rate_limited.lock().unwrap_or_else(PoisonError::into_inner);
+        names.retain(|_, refused| refused.elapsed() < S3_RATE_LIMIT_COUNTS_FOR);
+        names
     }
 
     /// The client for new writes.
@@ -210,8 +244,7 @@ impl Bucket for S3Bucket {
     }
 
     fn write(&self, name: &str, bytes: Bytes) -> io::Result<()> {
-        let path = self.path_of(name);
-        let put = || self.send(async || self.writer().put(&path, bytes.clone().into()).await).map(drop);
+        let put = || self.send(async || self.put(name, &bytes).await);
         match put() {
             Err(failure) if failure.may_need_checksum() => {
                 self.use_checksums()?;
@@ -229,6 +262,10 @@ impl Bucket for S3Bucket {
     fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.path_of(name);
         Ok(self.send(async || self.store.delete(&path).await)?)
+    }
+
+    fn is_rate_limited(&self, name: &str) -> bool {
+        self.rate_limited().contains_key(name)
     }
 }
 
@@ -291,8 +328,13 @@ impl MultipartUpload for S3Upload {
 impl Drop for S3Upload {
     fn drop(&mut self) {
         let S3Upload { bucket, path, store, id, is_complete, .. } = self;
-        if !*is_complete && let Err(error) = bucket.runtime.block_on(store.abort_multipart(path, id)) {
-            let error = io::Error::from(S3Failure::of(&error, &bucket.secrets));
+        // Only a rate limit is waited out, also by a cancelled job. An outage has usually caused the abort.
+        let abort = async || match store.abort_multipart(path, id).await {
+            Err(error) if S3Failure::of(&error, &bucket.secrets).is_rate_limit() => Err(error),
+            aborted => Ok(aborted.map_err(|error| S3Failure::of(&error, &bucket.secrets))),
+        };
+        if !*is_complete && let Err(failure) | Ok(Err(failure)) = bucket.send_with(&RetryPolicy::brief(), abort) {
+            let error = io::Error::from(failure);
             tracing::warn!(url = bucket.url, %error, "cannot abort a multipart upload; use a bucket lifecycle rule to remove its parts");
         }
     }

@@ -38,6 +38,11 @@ impl S3Failure {
         is_busy || self.is_of_gateway() || self.status.is_none_or(|status| matches!(status, 408 | 429 | 500..))
     }
 
+    /// True if the server has refused the request because of the rate of requests.
+    pub(super) fn is_rate_limit(&self) -> bool {
+        self.status == Some(429) || self.code == "SlowDown"
+    }
+
     /// True if the response shows that the address belongs to object storage.
     pub(super) fn is_answer(&self) -> bool {
         self.status.is_some() && !self.is_of_gateway()
@@ -69,7 +74,7 @@ impl S3Failure {
             }
             (_, code) if code.starts_with("KMS.") => "check the bucket's KMS key, and the permission to use it",
             (_, "InvalidRequest") => "check the bucket's rules for encryption and Object Lock",
-            (Some(429), _) | (_, "SlowDown") => "the server limits the rate of requests; try again later",
+            _ if self.is_rate_limit() => "the server limits the rate of requests; try again later",
             (Some(401 | 403), _) => {
                 return format!(
                     "check {KEYS}, the permissions of that key, and the bucket's KMS key and retention rules"

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -22,7 +22,7 @@ use super::backup_parent::{Base, NextBackup};
 use super::coverage::{cover_of, judge};
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard, unix_millis};
 use crate::admin_api::jobs::{BackupOrder, BackupResult, JobResult};
-use crate::backups::{Location, ScheduledPlace};
+use crate::backups::{Location, RetryPolicy, ScheduledPlace};
 use crate::config::keyspaces::policy_word;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;
@@ -53,7 +53,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
     let schedule = lifecycle.with_node(Node::topology).flatten().ok_or(NotBegun::NotServing)?.backups;
     plan.scheduled = schedule.and_then(|schedule| ScheduledPlace::of(&plan.order.to, &schedule, &plan.data));
     if let Location::Directory(_) = plan.order.to {
-        let repository = plan.open(Arc::default()).map_err(NotBegun::bad)?;
+        let repository = plan.open(RetryPolicy::brief()).map_err(NotBegun::bad)?;
         plan.next_in(&repository).check_named_parent().map_err(NotBegun::bad)?;
     }
     Ok(plan)
@@ -94,13 +94,11 @@ fn draft(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> R
 /// Checks that this node can write backups to `to`, and creates that place if it is missing.
 pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
     let plan = draft(lifecycle, BackupOrder::scheduled(to, 0), None)?;
-    // Passing a stop flag that is already set disables retries, so that an unreachable destination fails immediately.
-    let repository = plan.open(Arc::new(AtomicBool::new(true)));
-    repository.and_then(|repository| repository.check_writable()).map_err(NotBegun::bad)
+    plan.open(RetryPolicy::brief()).and_then(|repository| repository.check_writable(plan.disk)).map_err(NotBegun::bad)
 }
 
 pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
-    let made = plan.open(Arc::clone(&job.stop)).and_then(|repository| {
+    let made = plan.open(RetryPolicy::Patient { stop: Arc::clone(&job.stop) }).and_then(|repository| {
         let base = plan.next_in(&repository).choose()?;
         match make(lifecycle, plan, &repository, &base, job) {
             Err(BackupError::Parent(why)) if plan.order.parent.is_none() && !job.is_cancelled() => {
@@ -117,9 +115,9 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
 }
 
 impl Plan {
-    fn open(&self, stop: Arc<AtomicBool>) -> Result<Repository, BackupError> {
+    fn open(&self, retry: RetryPolicy) -> Result<Repository, BackupError> {
         let was_used = self.scheduled.as_ref().map_or(Ok(false), ScheduledPlace::was_used)?;
-        let medium = self.order.to.open_for_node(&self.data, stop, was_used)?;
+        let medium = self.order.to.open_for_node(&self.data, retry, was_used)?;
         let cluster_id = self.manifest.cluster_id().unwrap_or_default();
         if was_used {
             return Repository::reopen(medium, &self.keyring, cluster_id);

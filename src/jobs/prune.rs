@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ended, Job, JobState, unix_millis};
 use crate::admin_api::jobs::{JobResult, PruneResult};
-use crate::backups::Location;
 use crate::backups::retention::{Pruned, Retention, prune};
+use crate::backups::{Location, RetryPolicy};
 use crate::supervisor::Lifecycle;
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -37,7 +37,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended
     let pruned = || -> Result<Pruned, BackupError> {
         let seen = lifecycle.with_node(|node| (node.data().to_owned(), node.keyring().clone(), node.view().cluster_id));
         let (data, keyring, cluster_id) = seen.ok_or(BackupError::Cut)?;
-        let medium = order.to.open_for_node(&data, Arc::clone(&job.stop), true)?;
+        let medium = order.to.open_for_node(&data, RetryPolicy::Patient { stop: Arc::clone(&job.stop) }, true)?;
         prune(&Repository::reopen(medium, &keyring, cluster_id.into())?, order.retention(), false)
     };
     pruned().map_or_else(Ended::failed, |pruned| Ended {

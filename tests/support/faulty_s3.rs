@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use super::addresses::own_loopback_address;
 
@@ -66,6 +67,28 @@ impl FaultyS3 {
     /// Lets `rule` decide on the fault of each later request.
     pub fn set_rule(&self, rule: impl FnMut(&S3Request) -> Option<S3Fault> + Send + 'static) {
         self.state().rule = Some(Box::new(rule));
+    }
+
+    /// Sets a rule that refuses a request with 429 if it writes or deletes an object within a second of the last change
+    /// of that object, as Google Cloud Storage does.
+    pub fn limit_changes_of_each_name(&self) {
+        let mut changed = BTreeMap::<String, Instant>::new();
+        self.set_rule(move |request| {
+            let is_of_upload = request.query.contains_key("uploadId");
+            if !matches!((&*request.method, is_of_upload), ("PUT" | "DELETE", false) | ("POST", true)) {
+                return None;
+            }
+            if changed.get(&request.key).is_some_and(|at| at.elapsed() < Duration::from_secs(1)) {
+                return Some(S3Fault::Error(429, "SlowDown"));
+            }
+            changed.insert(request.key.clone(), Instant::now());
+            None
+        });
+    }
+
+    /// The number of multipart uploads that are neither complete nor aborted.
+    pub fn open_uploads(&self) -> usize {
+        self.state().uploads.iter().flatten().count()
     }
 
     pub fn objects(&self) -> Objects {

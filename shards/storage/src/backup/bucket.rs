@@ -35,6 +35,10 @@ pub trait Bucket: Debug + Send + Sync {
     fn write(&self, name: &str, bytes: Bytes) -> io::Result<()>;
     fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>>;
     fn remove(&self, name: &str) -> io::Result<()>;
+    /// True if the server has recently limited the rate of writes to `name`, so that another write would probably wait.
+    fn is_rate_limited(&self, _name: &str) -> bool {
+        false
+    }
     /// Returns two sizes in bytes: the part size of multipart uploads (only the last part can differ), and the maximum
     /// size of a run file.
     fn part_and_run_bytes(&self) -> (usize, u64) {

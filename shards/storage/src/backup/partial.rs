@@ -67,7 +67,8 @@ impl Partial {
     }
 
     /// Registers a finished data file of `shard`, and fills in its length and checksum. If the backup is resumable,
-    /// also rewrites the provisional manifest to include the file.
+    /// also rewrites the provisional manifest to include the file, unless the server limits the rate of these writes.
+    /// All shards would wait for that write, and a later manifest lists the file too.
     pub(super) fn add_file(&self, shard: u16, file: &mut RunFile) -> Result<(), BackupError> {
         (file.bytes, file.crc32c) = match self.disk.take_checksum(&file.name) {
             Some(checksum) => checksum,
@@ -76,7 +77,10 @@ impl Partial {
         let mut draft = self.draft.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(draft) = draft.as_mut() else { return Ok(()) };
         draft.shards[usize::from(shard)].runs.push(file.clone());
-        self.write_manifest(draft)
+        match self.repository.medium() {
+            Medium::Bucket(bucket) if bucket.is_rate_limited(&self.disk.name_of(MANIFEST)) => Ok(()),
+            Medium::Bucket(_) | Medium::Directory(_) => self.write_manifest(draft),
+        }
     }
 
     /// Writes the manifest and publishes the backup. On an error the backup is discarded.

@@ -30,8 +30,8 @@ use std::path::{Path, PathBuf};
 /// The marker file, which holds the cluster ID in hexadecimal.
 const MARK: MirroredFile = MirroredFile { format: CheckedJson::new("repository", 2), growth_bytes: None };
 pub(super) const PARTIAL: &str = ".partial";
-/// The name of a test object that is written and deleted to check the permissions on a bucket.
-const PROBE: &str = "repository.probe";
+/// The prefix of the test objects that are written and deleted to check the permissions on a bucket.
+const PROBE: &str = "repository.probe-";
 
 #[derive(Clone, Debug)]
 pub struct Repository {
@@ -140,12 +140,14 @@ impl Repository {
         Ok(Repository { medium, keyring: keyring.clone(), cluster_id })
     }
 
-    /// Checks that this process may write to the repository.
-    pub fn check_writable(&self) -> Result<(), BackupError> {
+    /// Checks that this process may write to the repository. `disk` is the ID of its data directory. It gives each member
+    /// its own test object, because all check at once, and some servers accept one write a second to a name.
+    pub fn check_writable(&self, disk: u64) -> Result<(), BackupError> {
         match &self.medium {
             Medium::Bucket(bucket) => {
-                bucket.write(PROBE, "probe".into()).map_err(BackupError::io("write to", self.path()))?;
-                ignore_missing(bucket.remove(PROBE)).map_err(BackupError::io("delete from", self.path()))
+                let name = format!("{PROBE}{disk:016x}");
+                bucket.write(&name, "probe".into()).map_err(BackupError::io("write to", self.path()))?;
+                ignore_missing(bucket.remove(&name)).map_err(BackupError::io("delete from", self.path()))
             }
             Medium::Directory(path) => rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
                 .map_err(|error| BackupError::io("write to", path)(error.into())),
