@@ -275,6 +275,25 @@ fn a_stop_does_not_wait_for_a_checkpoint_that_fails() {
 }
 
 #[test]
+fn a_stop_waits_for_the_jobs_that_were_sent_before_it() {
+    for has_failed_checkpoint in [false, true] {
+        let mut play = Play::new();
+        if has_failed_checkpoint {
+            play.fails.store(true, Ordering::SeqCst);
+            play.worker.ask(StoreRequest::Checkpoint(frozen(500)));
+            play.down();
+        }
+        let (sender, done) = flume::unbounded();
+        for number in 0..2 {
+            let sender = sender.clone();
+            play.worker.ask(StoreRequest::Run(StoreJob::new(move |_| sender.send(number).expect("it is open"))));
+        }
+        play.stop();
+        assert_eq!(done.try_iter().collect::<Vec<_>>(), [0, 1]);
+    }
+}
+
+#[test]
 fn a_job_that_panics_ends_alone() {
     let mut play = Play::new();
     let (owner, ended) = flume::bounded::<()>(0);

@@ -211,6 +211,7 @@ impl StoreWorker {
     fn is_done(&self) -> bool {
         self.is_stopping
             && self.requests.is_empty()
+            && self.jobs.is_empty()
             && !self.is_ingesting
             && self.checkpoint.as_ref().is_none_or(Checkpoint::rests)
     }
