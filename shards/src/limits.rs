@@ -133,6 +133,10 @@ pub const PORT_FREE_WITHIN: Duration = Duration::from_secs(3);
 pub const PORT_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// Maximum number of seed nodes that a joining node asks in parallel, each on its own thread.
 pub const ASKED_AT_ONCE: usize = 64;
+/// Maximum number of joining nodes whose version a member probes or remembers, each with a thread. Others wait.
+pub const VERSION_PROBES_MAX: usize = 64;
+/// How long the result of such a probe is used. An unreachable node is probed again afterwards.
+pub const VERSION_PROBE_COUNTS_FOR: Duration = Duration::from_secs(5);
 /// The pause between two attempts of a new node to join the cluster.
 pub const JOIN_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Timeout of a join request; the seed node is asked again later.

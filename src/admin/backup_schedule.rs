@@ -29,20 +29,20 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ScheduleOrder>) -> Response {
     admin.lifecycle.recovered().await;
     let (lifecycle, record) = (admin.lifecycle.clone(), admin.jobs.backup_record().get());
-    let schedule = match tokio::task::spawn_blocking(move || checked(&lifecycle, order)).await {
-        Ok(Ok(schedule)) => schedule,
+    let change = match tokio::task::spawn_blocking(move || checked(&lifecycle, order)).await {
+        Ok(Ok(change)) => change,
         Ok(Err(refused)) => return refused.into_response(),
         Err(error) => return refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response(),
     };
-    let set = move |node: &Node| decide(node, TopologyChange::SetBackups(schedule)).and_then(|_| report(node, &record));
+    let set = move |node: &Node| decide(node, change).and_then(|_| report(node, &record));
     admin.ask_shards(move |node| set(node).map(|report| SET_SCHEDULE.respond(&report))).await
 }
 
-/// Validates a request to change the backup schedule. Returns the new schedule, or `None` to turn backups off. The
-/// intervals and the retention must be consistent, and the members must be able to write to the backup target.
-fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupSchedule>, Refusal> {
+/// Validates a request to change the backup schedule. The intervals and the retention must be consistent, and the
+/// members must be able to write to the backup target.
+fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<TopologyChange, Refusal> {
     let ScheduleOrder::Set { to, every_seconds, keep_seconds, at_seconds, full_every_seconds } = order else {
-        return Ok(None);
+        return Ok(TopologyChange::SetBackups(None));
     };
     let bad = |why: &str| Err(refusal(StatusCode::BAD_REQUEST, why));
     let full_every_seconds = full_every_seconds.unwrap_or(BACKUP_FULL_EVERY.as_secs().min(keep_seconds.div_ceil(2)));
@@ -56,15 +56,16 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
     if usize::from(u8::MAX) < to.to_string().len() {
         return bad("the path or URL of the backup target has more than 255 bytes; choose a shorter one");
     }
-    check_members(lifecycle, &to)?;
+    let disks = check_members(lifecycle, &to)?;
     let (to, offset_seconds, since_millis) = (to.to_string(), at_seconds % every_seconds, unix_millis());
-    Ok(Some(BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis }))
+    let schedule = BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis };
+    Ok(TopologyChange::Checked { disks, change: Box::new(TopologyChange::SetBackups(Some(schedule))) })
 }
 
 /// Checks that the cluster's members can write backups to `to`. Members that are down are skipped, unless the cluster
 /// has no backup schedule yet. In that case all members must answer, to prove that none runs version 0.1.0. That
-/// version cannot read a topology that contains a schedule.
-fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
+/// version cannot read a topology that contains a schedule. Returns the data directories of the members considered.
+fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<Vec<u64>, Refusal> {
     // Check the backup target from this node before asking the others. The check initialises a new backup repository,
     // and only one member should do that.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;
@@ -77,8 +78,11 @@ fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
         answer.err().map(|error| format!("{}: {error}", peer.name))
     };
     let problems: Vec<String> = peers.iter().zip(answers).filter_map(problem).collect();
+    // The status may be older than the topology, and lack a member.
+    let is_considered = |id| id == status.view.me || status.peers.iter().any(|peer| peer.node == id);
+    let considered = topology.members.iter().filter(|member| is_considered(member.id()));
     match problems.is_empty() {
-        true => Ok(()),
+        true => Ok(considered.map(|member| member.disk).collect()),
         false => Err(conflict(format!(
             "nothing was changed, because not all members can back up to {to}: {}",
             problems.join("; ")

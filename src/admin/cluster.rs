@@ -232,8 +232,13 @@ fn is_there(node: &Node, name: &str) -> bool {
 }
 
 /// Before the first compressed keyspace or quota, all members must answer, because versions up to 0.2.0 cannot read a
-/// topology that has one. `purpose` completes the error message.
-pub(super) fn check_versions(node: &Node, topology: &Topology, purpose: &str) -> Result<(), Refusal> {
+/// topology that has one. `purpose` completes the error message. Returns `change`, restricted to these members.
+pub(super) fn check_versions(
+    node: &Node,
+    topology: &Topology,
+    change: TopologyChange,
+    purpose: &str,
+) -> Result<TopologyChange, Refusal> {
     let view = node.view();
     let is_asked = |member: &&Member| {
         !topology.has_further_parts() && member.id() != view.me && !view.written_off.contains(&member.id())
@@ -242,8 +247,9 @@ pub(super) fn check_versions(node: &Node, topology: &Topology, purpose: &str) ->
     let answers = ask_from(node, CallKind::CheckVersion, others().map(|member| (member.id(), json!({}))));
     let failed =
         others().zip(answers).filter_map(|(member, answer)| Some(format!("{}: {}", member.name, answer.err()?)));
+    let disks = topology.members.iter().map(|member| member.disk).collect();
     match failed.collect::<Vec<_>>().as_slice() {
-        [] => Ok(()),
+        [] => Ok(TopologyChange::Checked { disks, change: Box::new(change) }),
         failed => Err(conflict(format!(
             "nothing was changed: to {purpose}, all members must be running, with version 0.3.0 or later; {}",
             failed.join("; ")

@@ -33,8 +33,8 @@ impl CompressionChange {
         if topology.is_compressed(name) == is_on {
             return Ok(None);
         }
-        check_versions(node, topology, "turn compression on")?;
-        Ok(Some(CompressionChange(TopologyChange::SetCompression { name: name.to_owned(), is_on })))
+        let change = TopologyChange::SetCompression { name: name.to_owned(), is_on };
+        Ok(Some(CompressionChange(check_versions(node, topology, change, "turn compression on")?)))
     }
 
     /// Gets the members to agree on the change, and returns the new epoch.

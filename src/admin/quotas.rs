@@ -45,8 +45,7 @@ pub(super) fn set_quota(node: &Node, change: QuotaChange) -> Result<(), Refusal>
     if topology.amended(&change).map_err(conflict)?.quotas == topology.quotas {
         return Ok(());
     }
-    check_versions(node, &topology, "set a quota or suspend a user")?;
-    decide(node, change).map(drop)
+    decide(node, check_versions(node, &topology, change, "set a quota or suspend a user")?).map(drop)
 }
 
 fn quota_list(node: &Node) -> Result<Response, Refusal> {

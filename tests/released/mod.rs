@@ -6,6 +6,7 @@
 
 mod admin_api;
 mod closed;
+mod joining;
 mod lock;
 mod store;
 mod watch;

@@ -452,18 +452,21 @@ impl Agreement {
         }
         self.asked_until = Instant(0);
         // Drop a pending join request if that member has since left, perhaps in an epoch that this node skipped. A
-        // stale request must not bring the member back. A node that still wants to join asks again.
+        // stale request must not bring the member back. Drop it also if its node may be too old for the new topology.
+        // A node that still wants to join asks again.
         let known = &self.durable_state.topology;
         let has_missed_some = known.epoch + 1 < topology.epoch;
         let joining = self.pending.iter().filter_map(|pending| match &pending.change {
             TopologyChange::Join(member) => Some(&member.name),
             _ => None,
         });
-        let may_have_gone =
-            |name: &&String| topology.named(name).is_none() && (has_missed_some || known.named(name).is_some());
-        let gone: Vec<String> = joining.filter(may_have_gone).cloned().collect();
+        let may_be_too_old = topology.needs_newer_version_than(known);
+        let is_stale = |name: &&String| {
+            topology.named(name).is_none() && (has_missed_some || may_be_too_old || known.named(name).is_some())
+        };
+        let stale: Vec<String> = joining.filter(is_stale).cloned().collect();
         self.give_up_wishes(
-            |pending| matches!(&pending.change, TopologyChange::Join(member) if gone.contains(&member.name)),
+            |pending| matches!(&pending.change, TopologyChange::Join(member) if stale.contains(&member.name)),
             actions,
         );
         let (epoch, proposal) = (topology.epoch, self.proposal.take());

@@ -108,6 +108,13 @@ pub enum TopologyChange {
     },
     /// Requires that no member runs version 0.2.0 or an earlier one.
     SetQuota(QuotaChange),
+    /// Makes a change that may turn on a feature that older versions lack. If it does, all members must be among those
+    /// whose versions were checked.
+    Checked {
+        /// The data directories ([`Member::disk`]) of the members at the time of the check.
+        disks: Vec<u64>,
+        change: Box<TopologyChange>,
+    },
 }
 
 /// The nodes that vote on a change.
@@ -203,6 +210,9 @@ pub enum ChangeError {
     /// A member has no node key for TLS, so passwords and rights would travel in plain text.
     #[error("the TLS key of node {name} is not known yet: try again")]
     NoKey { name: String },
+    /// The member may run a version that lacks the feature. A new request checks it.
+    #[error("nothing was changed, because {name} joined while the versions of the members were checked: try again")]
+    UncheckedMember { name: String },
     #[error(transparent)]
     Access(#[from] AccessError),
     #[error("limit reached: a cluster can have at most {max} {what}")]
@@ -282,6 +292,7 @@ impl Topology {
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
             TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
             TopologyChange::SetQuota(change) => topology.set_quota(change)?,
+            TopologyChange::Checked { disks, change } => return self.amended_for_checked(disks, change),
         }
         topology.remove_unowned_quotas();
         debug_assert!(
@@ -292,6 +303,16 @@ impl Topology {
         // The members must not agree on a topology without a valid ring.
         topology.view(topology.members[0].id())?;
         Ok(topology)
+    }
+
+    fn amended_for_checked(&self, disks: &[u64], change: &TopologyChange) -> Result<Topology, ChangeError> {
+        let topology = self.amended(change)?;
+        match self.members.iter().find(|member| !disks.contains(&member.disk)) {
+            Some(member) if topology.needs_newer_version_than(self) => {
+                Err(ChangeError::UncheckedMember { name: member.name.clone() })
+            }
+            Some(_) | None => Ok(topology),
+        }
     }
 
     /// Makes `goal` the target of a ring change, unless the current ring already matches it.

@@ -14,6 +14,7 @@ use crate::ring::VNodeBits;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 use crate::wire::request::{Level, QuorumKind};
+use crate::wire::{Frame, Header, PeerFrame, PeerJoin, PeerVersion, decode_peer, next_frame};
 
 fn member(number: usize) -> Member {
     let name = format!("n{number}");
@@ -299,6 +300,76 @@ fn a_member_comes_takes_over_and_goes_again() {
     assert_eq!(left.member(member(0).id()).expect("still there").weight, 0);
     let alone = left.amended(&TopologyChange::Remove { name: name() }).expect("it goes");
     assert_eq!((alone.members.len(), alone.owners.iter().max()), (3, Some(&2)));
+}
+
+/// The changes that turn on a feature that some released version lacks, oldest feature first.
+fn features() -> [TopologyChange; 3] {
+    let [_, scheduled, _] = Topology::version_samples();
+    let name = "anonymous".to_owned();
+    let limit = QuotaChange::User { name, requests_per_second: Some(9), bytes_per_second: None, is_suspended: None };
+    let compression = TopologyChange::SetCompression { name: "carts".to_owned(), is_on: true };
+    [TopologyChange::SetBackups(scheduled.backups), compression, TopologyChange::SetQuota(limit)]
+}
+
+fn with_carts() -> Topology {
+    Topology { keyspaces: vec![keyspace("carts")], ..founded(3) }
+}
+
+#[test]
+fn a_pending_join_is_dropped_when_a_feature_is_turned_on() {
+    let others = [(TopologyChange::CreateKeyspace(keyspace("other")), true)];
+    for (change, stays) in features().map(|feature| (feature, false)).into_iter().chain(others) {
+        let durable_state = DurableState::new(1, "n1", with_carts());
+        let (mut agreement, mut actions) = (Agreement::new(World::id(0), 1, durable_state), Vec::new());
+        agreement.request(1, TopologyChange::Join(member(4)), Instant(1), &mut actions);
+        let topology = with_carts().amended(&change).expect("a valid change");
+        agreement.on_message(World::id(1), AgreementMessage::Decided { topology }, Instant(2), &mut actions);
+        assert_eq!(agreement.is_busy(), stays, "{change:?}");
+    }
+}
+
+#[test]
+fn a_feature_is_not_turned_on_if_a_member_or_a_disk_has_joined_since_the_check() {
+    let start = with_carts();
+    let disks: Vec<u64> = start.members.iter().map(|member| member.disk).collect();
+    for feature in features() {
+        let checked = TopologyChange::Checked { disks: disks.clone(), change: Box::new(feature.clone()) };
+        let used = start.amended(&checked).expect("all members were checked");
+        assert_eq!(Ok(&used), start.amended(&feature).as_ref());
+        for joining in [member(4), Member { disk: 77, ..member(1) }] {
+            let (name, join) = (joining.name.clone(), TopologyChange::Join(joining));
+            let after_join = |topology: &Topology| topology.amended(&join).expect("it joins").amended(&checked);
+            assert_eq!(after_join(&start), Err(ChangeError::UncheckedMember { name }));
+            assert!(after_join(&used).is_ok(), "a node that joins while the feature is on supports it");
+        }
+    }
+}
+
+#[test]
+fn a_version_is_refused_with_the_features_that_it_lacks() {
+    use PeerVersion::{Five, Four, One, Three};
+    let all = features().iter().fold(with_carts(), |topology, change| topology.amended(change).expect("valid"));
+    let refusal = |version| all.features().check("n4", version).err().map(|reject| reject.message);
+    assert_eq!(refusal(Five), None);
+    assert!(refusal(Four).is_some_and(|said| said.contains("uses compression and quotas") && said.contains("0.3.0")));
+    assert!(refusal(Three).is_some_and(|said| said.contains("uses a backup schedule and") && said.contains("0.3.0")));
+    assert_eq!(with_carts().features().check("n4", One), Ok(()));
+    assert_eq!(Topology::version_samples().map(|sample| sample.features().version_needed()), [Five, Four, One]);
+}
+
+#[test]
+fn a_join_request_states_its_version_outside_the_body_that_releases_know() {
+    let request = |version| PeerJoin { cluster: "c".to_owned(), cluster_id: 0, former: 0, member: member(4), version };
+    let [unstated, stated] = [None, Some(PeerVersion::HIGHEST)].map(|version| {
+        let mut bytes = Vec::new();
+        request(version).encode(&mut bytes);
+        let Frame { header, body } = next_frame(&mut bytes[..].into(), 1000).expect("valid").expect("complete");
+        assert_eq!(decode_peer(PeerVersion::LOWEST, header, body.clone()), Ok(PeerFrame::Join(request(version))));
+        (header, body)
+    });
+    assert_eq!(unstated.1, stated.1);
+    let later = decode_peer(PeerVersion::LOWEST, Header { request_id: 999, ..stated.0 }, stated.1);
+    assert_eq!(later, Ok(PeerFrame::Join(request(Some(PeerVersion::HIGHEST)))));
 }
 
 #[test]

@@ -50,7 +50,10 @@ pub fn decode_peer(version: PeerVersion, header: Header, body: Bytes) -> Result<
         Opcode::PeerHello => read_body(body, "hello").map(PeerFrame::Hello),
         Opcode::PeerWelcome => read_body(body, "welcome").map(PeerFrame::Welcome),
         Opcode::PeerReject => read_body(body, "reject").map(PeerFrame::Reject),
-        Opcode::PeerJoin => read_body(body, "join").map(PeerFrame::Join),
+        Opcode::PeerJoin => {
+            let version = PeerVersion::common(0, u8::try_from(header.request_id).unwrap_or(u8::MAX));
+            read_body(body, "join").map(|join| PeerFrame::Join(PeerJoin { version, ..join }))
+        }
         Opcode::PeerAdmitted => read_body(body, "topology").map(PeerFrame::Admitted),
         Opcode::PeerProof => read_body(body, "proof").map(PeerFrame::Proof),
         _ => decode_message(version, header, body).map(|(stamp, message)| PeerFrame::Message(stamp, message)),

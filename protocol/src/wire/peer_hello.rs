@@ -64,6 +64,9 @@ pub struct PeerJoin {
     /// does not ask to join. It only asks whether it is still a member.
     pub former: u64,
     pub member: Member,
+    /// The highest peer version of the node; `None` for releases up to 0.3.0. It is sent as the frame's request ID,
+    /// which these releases ignore, because they refuse a longer body.
+    pub version: Option<PeerVersion>,
 }
 
 /// The proof that the sender knows the cluster key. The called node answers a valid proof with its own.
@@ -114,7 +117,7 @@ fields!(PeerGreeting: stamp, from, shards, life, client_addr);
 fields!(PeerHello: version_min, version_max, cluster_id, cluster, name, rack, greeting, target);
 fields!(PeerWelcome: version, greeting);
 fields!(PeerReject: reason, message);
-fields!(PeerJoin: cluster, cluster_id, former, member);
+fields!(PeerJoin: cluster, cluster_id, former, member; version);
 fields!(PeerAdmitted: topology);
 fields!(PeerProof: proof);
 
@@ -130,4 +133,10 @@ macro_rules! frames {
     )*};
 }
 
-frames!(PeerHello, PeerWelcome, PeerReject, PeerJoin, PeerAdmitted, PeerProof);
+frames!(PeerHello, PeerWelcome, PeerReject, PeerAdmitted, PeerProof);
+
+impl PeerJoin {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        append_frame(Opcode::PeerJoin, self.version.map_or(0, |version| version as u32), self, out);
+    }
+}

@@ -539,7 +539,8 @@ pub fn peer_samples() -> Vec<Sample> {
     };
     let welcome = PeerWelcome { version: PeerVersion::One, greeting: greeting("n2", 0) };
     let reject = PeerReject { reason: RejectReason::WrongTarget, message: "this is n2".to_owned() };
-    let join = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 1, former: 0, member: agreed().members[1].clone() };
+    let member = agreed().members[1].clone();
+    let join = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 1, former: 0, member, version: None };
     let admitted = PeerAdmitted { topology: agreed() };
     let compressed = vec![topology::CompressedKeyspace { name: "carts".to_owned(), since: 7 }];
     let compressing = PeerAdmitted { topology: Topology { compressed, ..agreed() } };

@@ -35,6 +35,7 @@ mod store;
 
 pub use buffers::outgoing::Outgoing;
 pub use buffers::receive_buffer::ReceiveBuffer;
+pub use cluster::admission::{JoinRefusal, ProbedVersion};
 pub use cluster::introduction::{ExpectedKey, Introduction};
 pub use cluster::quotas::{QuotaShares, ShardUse};
 pub use cluster::redis_cluster::{RedisReach, host_and_port};

@@ -15,6 +15,7 @@
 mod member_keys;
 mod new_disk;
 mod newcomer;
+mod version_probe;
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -26,7 +27,7 @@ use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
 use rondo_protocol::ring::{RingNode, VNodeBits, bits_for_even_shards};
 use rondo_protocol::topology::{CompressedKeyspace, Member, Topology};
-use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
+use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 use rondo_storage::{Identity, disk_number};
 
 use crate::config::NodeConfig;
@@ -38,6 +39,8 @@ use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
+pub(crate) use version_probe::VersionProbes;
+use version_probe::probe_version;
 
 /// An operator's command to create a new cluster from a waiting node and its seed nodes. The command is just a reply
 /// channel, which receives the new topology or an error message.
@@ -75,7 +78,8 @@ pub(crate) fn enter(
     let (listener, bound) = listen_on(config.peer_listen)?;
     let peer_addr = config.peer_addr.clone().unwrap_or_else(|| bound.to_string());
     let cluster_id = cluster_id.unwrap_or_default();
-    let request = PeerJoin { cluster: config.cluster.clone(), cluster_id, former: 0, member: member(peer_addr) };
+    let (cluster, version) = (config.cluster.clone(), Some(PeerVersion::HIGHEST));
+    let request = PeerJoin { cluster, cluster_id, former: 0, member: member(peer_addr), version };
     let proof = ClusterProof::new(config.cluster_keys.as_ref());
     let newcomer = Newcomer { join: &config.join, tls: &tls, proof: &proof, request };
     thread::scope(|scope| {
@@ -226,5 +230,22 @@ fn found_with(
         }
     }
     let cluster_id = Some(newcomer.request.cluster_id).filter(|id| *id != 0);
-    found(config, cluster_id, members)
+    let topology = found(config, cluster_id, members)?;
+    check_founders(&topology, answers)?;
+    Ok(topology)
+}
+
+/// Checks that all waiting nodes can read the first topology.
+fn check_founders(topology: &Topology, answers: &[(String, JoinAnswer)]) -> Result<(), String> {
+    let features = topology.features();
+    if features.version_needed() == PeerVersion::LOWEST {
+        return Ok(());
+    }
+    for (address, answer) in answers {
+        let JoinAnswer::Waits(PeerJoin { member, version, .. }) = answer else { continue };
+        let version = version.map_or_else(|| probe_version(address), Ok);
+        let version = version.map_err(|error| format!("cannot check the version of {address}: {error}; try again"))?;
+        features.check(&member.name, version).map_err(|reject| reject.message)?;
+    }
+    Ok(())
 }

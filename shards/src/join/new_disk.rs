@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Instant;
 
 use rondo_protocol::topology::{Member, Topology, TopologyChange};
-use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
+use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 
 use super::newcomer::{JoinAnswer, Newcomer};
 use crate::config::NodeConfig;
@@ -41,7 +41,7 @@ pub(crate) fn rejoin_with_new_disk(
     }
     let (cluster, cluster_id) = (known.cluster.clone(), known.cluster_id);
     let proof = ClusterProof::new(config.cluster_keys.as_ref());
-    let request = PeerJoin { cluster, cluster_id, former, member: own.clone() };
+    let request = PeerJoin { cluster, cluster_id, former, member: own.clone(), version: Some(PeerVersion::HIGHEST) };
     let newcomer = Newcomer { join: &join, tls, proof: &proof, request };
     let began = Instant::now();
     loop {

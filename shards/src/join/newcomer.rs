@@ -233,7 +233,7 @@ fn answer_of(frame: PeerFrame) -> io::Result<JoinAnswer> {
     }
 }
 
-fn read_frame(stream: &mut impl Read) -> io::Result<PeerFrame> {
+pub(super) fn read_frame(stream: &mut impl Read) -> io::Result<PeerFrame> {
     next_message(stream, &mut BytesMut::new())
 }
 
@@ -279,7 +279,7 @@ mod tests {
         let peer_addr = listener.local_addr().expect("it is bound").to_string();
         let (name, rack) = ("n1".to_owned(), "r1".to_owned());
         let member = Member { name, disk: 1, rack, peer_addr: peer_addr.clone(), weight: 1, since: 0, key: None };
-        let request = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 0, former: 0, member };
+        let request = PeerJoin { cluster: "rondo".to_owned(), cluster_id: 0, former: 0, member, version: None };
         let node = Newcomer { join: &[], tls: &tls, proof: &proof, request };
         thread::scope(|scope| {
             scope.spawn(|| {

@@ -10,13 +10,14 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use futures_lite::future;
-use rondo_driver::ExpectedKey;
+use rondo_driver::{ExpectedKey, JoinRefusal};
 use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::wire::{
-    DecodeError, Frame, PeerFrame, PeerReject, PeerVersion, PeerWelcome, RejectReason, decode_peer, next_frame,
+    DecodeError, Frame, PeerFrame, PeerJoin, PeerReject, PeerVersion, PeerWelcome, RejectReason, decode_peer,
+    next_frame,
 };
 
 use super::peers::Dial;
@@ -139,6 +140,7 @@ async fn greet(
     }
     match answer {
         PeerFrame::Welcome(PeerWelcome { greeting, version }) if greeting.from.node == to.node => {
+            reactor.with(|reactor| reactor.driver.check_version(to.node, version)).map_err(DialError::Rejected)?;
             Ok((socket, (greeting, version), received))
         }
         PeerFrame::Reject(reject) => Err(DialError::Rejected(reject)),
@@ -200,11 +202,7 @@ impl Reactor {
             },
             Ok(PeerFrame::Join(mut join)) => {
                 join.member.key = credentials.key;
-                let answer = self.drive(|driver, now, out| driver.admit(now, &join, credentials, out));
-                return Err(encoded(|out| match answer {
-                    Ok(admitted) => admitted.encode(out),
-                    Err(reject) => reject.encode(out),
-                }));
+                return Err(self.answer_join(&join, credentials));
             }
             Ok(_) => malformed("the first message on a connection between nodes must be PEER_HELLO".to_owned()),
             Err(error) => malformed(error.to_string()),
@@ -218,6 +216,24 @@ impl Reactor {
             tracing::warn!(reason = ?reject.reason, message = reject.message, "refused a connection from a peer");
         }
         Err(encoded(|out| reject.encode(out)))
+    }
+
+    /// Returns the encoded reply to a join request.
+    fn answer_join(&mut self, join: &PeerJoin, credentials: &PeerCredentials) -> Vec<u8> {
+        let probed = self.arrivals.version_probes.result(&join.member);
+        let reject = match self.drive(|driver, now, out| driver.admit(now, join, credentials, probed, out)) {
+            Ok(admitted) => return encoded(|out| admitted.encode(out)),
+            Err(JoinRefusal::Rejected(reject)) => reject,
+            Err(JoinRefusal::NeedsProbe) => {
+                self.arrivals.version_probes.start(&join.member);
+                let message = format!("the version of the node at {} is not known yet", join.member.peer_addr);
+                PeerReject { reason: RejectReason::NotYet, message }
+            }
+        };
+        if reject.reason == RejectReason::Version {
+            tracing::warn!(address = join.member.peer_addr, why = reject.message, "refused to let a node join");
+        }
+        encoded(|out| reject.encode(out))
     }
 
     /// Accepts a connection from a peer whose handshake message has been checked, and replies with `PEER_WELCOME`. The

@@ -194,7 +194,7 @@ fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
         };
         let mut message = Vec::new();
         proof.encode(&mut message);
-        PeerJoin { cluster: "test".to_owned(), cluster_id: 0, former: 0, member }.encode(&mut message);
+        PeerJoin { cluster: "test".to_owned(), cluster_id: 0, former: 0, member, version: None }.encode(&mut message);
         far.write_all(&message).expect("it reads");
         let answer = receive(&mut far, &mut BytesMut::new());
 

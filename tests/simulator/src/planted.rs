@@ -36,7 +36,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 117] = [
+    pub const ALL: [Bug; 118] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -93,6 +93,7 @@ impl Bug {
         Bug::Protocol(ProtocolBug::SweepTrustsOneClock),
         Bug::Protocol(ProtocolBug::DoubtIgnored),
         Bug::Protocol(ProtocolBug::StrangerAdmitted),
+        Bug::Protocol(ProtocolBug::OldVersionAdmitted),
         Bug::Protocol(ProtocolBug::SecretsTold),
         Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk),
         Bug::Protocol(ProtocolBug::MissingQuorumUnreported),

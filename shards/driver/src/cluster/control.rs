@@ -24,7 +24,7 @@ use rondo_protocol::wire::gossip::{GossipMessage, GossipVersion, NodeState};
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, RejectReason};
 
-use super::admission::JoinCheck;
+use super::admission::{JoinCheck, JoinRefusal, ProbedVersion};
 use super::introduction::Introduction;
 use super::peer_links::{CONTROL, PeerLinks};
 use super::proposals::Proposals;
@@ -180,7 +180,8 @@ impl Control {
         cx: &mut ControlContext<'_>,
         join: &PeerJoin,
         credentials: &PeerCredentials,
-    ) -> Result<PeerAdmitted, PeerReject> {
+        probed: ProbedVersion,
+    ) -> Result<PeerAdmitted, JoinRefusal> {
         let check = JoinCheck {
             me: cx.core.view().me,
             has_cluster_key: cx.introduction.has_cluster_key,
@@ -188,6 +189,7 @@ impl Control {
             gossip: &self.gossip,
             links: cx.peers.links(),
             view_age: cx.now.instant - self.adopted,
+            probed,
         };
         if let Some(admitted) = check.judge(join, credentials)? {
             return Ok(admitted);
@@ -196,7 +198,7 @@ impl Control {
             self.request(cx, NOBODY, TopologyChange::Join(join.member.clone()));
         }
         let message = "the members have not agreed yet to admit the new node; try again".to_owned();
-        Err(PeerReject { reason: RejectReason::NotYet, message })
+        Err(JoinRefusal::Rejected(PeerReject { reason: RejectReason::NotYet, message }))
     }
 
     /// See [`Shard::farewell`](crate::Shard::farewell).

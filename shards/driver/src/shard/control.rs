@@ -14,6 +14,7 @@ use rondo_protocol::wire::{PeerAdmitted, PeerHello, PeerJoin, PeerReject, Reject
 
 use super::Shard;
 use crate::calls::{Call, CallAnswer, CallerTicket};
+use crate::cluster::admission::{JoinRefusal, ProbedVersion};
 use crate::cluster::control::{Control, ControlContext};
 use crate::cluster::quotas::{QuotaShares, ShardUse};
 use crate::output::Outputs;
@@ -89,10 +90,12 @@ impl Shard {
         now: Now,
         join: &PeerJoin,
         credentials: &PeerCredentials,
+        probed: ProbedVersion,
         out: &mut Outputs,
-    ) -> Result<PeerAdmitted, PeerReject> {
-        let answer = self.with_control(now, out, |control, cx| control.admit(cx, join, credentials));
-        answer.unwrap_or(Err(PeerReject { reason: RejectReason::WrongTarget, message: String::new() }))
+    ) -> Result<PeerAdmitted, JoinRefusal> {
+        let answer = self.with_control(now, out, |control, cx| control.admit(cx, join, credentials, probed));
+        let wrong_shard = PeerReject { reason: RejectReason::WrongTarget, message: String::new() };
+        answer.unwrap_or(Err(JoinRefusal::Rejected(wrong_shard)))
     }
 
     /// If the peer that sent `hello` has been removed from the cluster, returns the topology to send to it. The peer

@@ -11,7 +11,7 @@ use rondo_protocol::cluster::{Links, handshake};
 use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::topology::Sweeps;
+use rondo_protocol::topology::{Sweeps, Topology, UsedFeatures};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::{PeerGreeting, PeerHello, PeerReject, PeerVersion};
@@ -129,6 +129,16 @@ impl Shard {
     /// Why the peer is refused.
     pub fn judge(&self, hello: &PeerHello, credentials: &PeerCredentials) -> Result<PeerVersion, PeerReject> {
         let Introduction { has_cluster_key, cluster, .. } = &self.introduction;
-        handshake::judge(hello, credentials, *has_cluster_key, self.view(), cluster)
+        let version = handshake::judge(hello, credentials, *has_cluster_key, self.view(), cluster)?;
+        self.check_version(hello.greeting.from.node, version).map(|()| version)
+    }
+
+    /// Checks that the member `node`, with which a link would have `version`, supports the features in use.
+    ///
+    /// # Errors
+    /// Why the link is refused.
+    pub fn check_version(&self, node: NodeId, version: PeerVersion) -> Result<(), PeerReject> {
+        let features = self.decided().map_or_else(|| UsedFeatures::of_view(self.view()), Topology::features);
+        features.check(self.view().ring.node(node).map_or("?", |node| &node.name), version)
     }
 }

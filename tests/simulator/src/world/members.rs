@@ -3,10 +3,11 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use rondo_driver::{JoinRefusal, ProbedVersion};
 use rondo_protocol::access::{PasswordHash, Rights, User};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::topology::{DurableState, Goal, Member, Topology, TopologyChange, Voters};
-use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
+use rondo_protocol::wire::{PeerJoin, PeerReject, PeerVersion, RejectReason};
 
 use super::{Occurrence, ShardLife, World};
 use crate::checkers::{Violation, new_ring};
@@ -213,7 +214,8 @@ impl World {
         }
     }
 
-    /// Adds or removes a user. At the same time, checks that a node without the cluster key cannot join.
+    /// Adds or removes a user. At the same time, checks that a node without the cluster key cannot join, nor one whose
+    /// version cannot read the topology.
     pub(super) fn change_users(&mut self) {
         let latest = self.cluster.latest();
         let (known, mut wanted) = (latest.access.clone(), latest.access.clone());
@@ -227,11 +229,22 @@ impl World {
 
         let (key, of) = (cluster::node_key(1), ShardLife { seat, life: self.nodes[seat.0].life, shard: ShardIndex(0) });
         let member = Member { name: "stranger".to_owned(), key: Some(key), ..cluster::member(seat, 1, 1) };
-        let join = PeerJoin { cluster: "sim".to_owned(), cluster_id: 0, former: 0, member };
-        let (credentials, mut answer) = (cluster::credentials(Some(key), false), None);
-        self.drive(of, "stranger", |driver, now, out| answer = Some(driver.admit(now, &join, &credentials, out)));
-        if !matches!(answer, None | Some(Err(PeerReject { reason: RejectReason::NoClusterKey, .. }))) {
-            self.broken("access", format!("{seat} does not turn a stranger away: {answer:?}"));
+        let join = PeerJoin { cluster: "sim".to_owned(), cluster_id: 0, former: 0, member, version: None };
+        let (me, mut answers) = (self.cluster.id(seat), Vec::new());
+        self.drive(of, "stranger", |driver, now, out| {
+            let needs_five =
+                driver.decided().is_some_and(|known| known.has_further_parts() && known.member(me).is_some());
+            let old = needs_five.then_some((true, RejectReason::Version));
+            for (knows_cluster_key, expected) in [(false, RejectReason::NoClusterKey)].into_iter().chain(old) {
+                let credentials = cluster::credentials(Some(key), knows_cluster_key);
+                let probed = ProbedVersion::AtLeast(PeerVersion::Four);
+                answers.push((expected, driver.admit(now, &join, &credentials, probed, out)));
+            }
+        });
+        for (expected, answer) in answers {
+            if !matches!(answer, Err(JoinRefusal::Rejected(PeerReject { reason, .. })) if reason == expected) {
+                self.broken("access", format!("{seat} does not turn a stranger away for {expected:?}: {answer:?}"));
+            }
         }
     }
 
