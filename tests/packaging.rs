@@ -78,6 +78,15 @@ fn the_unit_makes_sense_to_systemd_and_is_hardened() {
 }
 
 #[test]
+fn no_package_of_a_release_is_optimised_less() {
+    let manifest: toml::Table = read("Cargo.toml").parse().expect("it is TOML");
+    for name in ["release", "dist"] {
+        let profile = manifest["profile"][name].to_string();
+        assert!(!profile.contains("opt-level") && !profile.contains(r#"lto = "off""#), "{name}: {profile}");
+    }
+}
+
+#[test]
 fn the_debian_package_depends_on_the_programs_that_its_unit_calls() {
     let (unit, control) = (read("packaging/rondo.service"), read("packaging/debian/control"));
     let depends = control.lines().find_map(|line| line.strip_prefix("Depends: ")).expect("it has dependencies");
