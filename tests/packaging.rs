@@ -77,6 +77,19 @@ fn the_unit_makes_sense_to_systemd_and_is_hardened() {
     assert!(output.status.success(), "{output:?}");
 }
 
+/// `cargo install --git` does not read the checkout's `.cargo/config.toml`.
+#[test]
+fn the_manual_gives_cargo_install_the_settings_of_the_libraries() {
+    let config: toml::Table = read(".cargo/config.toml").parse().expect("it is TOML");
+    let variables = config["env"].as_table().expect("it is a table");
+    let manual = read("docs/install.md");
+    for (name, value) in variables.iter().filter(|(name, _)| *name != "RUST_TEST_THREADS") {
+        let setting = format!("{name}={}", value.as_str().expect("it is text"));
+        let place = if name.starts_with("ROCKSDB_") { "--features rocksdb" } else { "cargo install --locked --git" };
+        assert!(manual.lines().any(|line| line.contains(place) && line.contains(&setting)), "{setting}");
+    }
+}
+
 #[test]
 fn no_package_of_a_release_is_optimised_less() {
     let manifest: toml::Table = read("Cargo.toml").parse().expect("it is TOML");
