@@ -39,7 +39,7 @@ enum Chore {
     Bench(Box<bench::BenchOptions>),
     /// Measure the log: durable puts that share no sync, and the recovery after a crash.
     BenchStorage(bench::storage::StorageOptions),
-    /// Count the instructions of a request, and fail if they have grown by more than 15 % (needs valgrind).
+    /// Count the instructions of a request, and fail at 3 % above those of the best release (needs valgrind).
     Instructions(instructions::InstructionsOptions),
     /// Generate Grafana's dashboards (JSON) from the pages next to them (TOML).
     Dashboards,
