@@ -1,44 +1,51 @@
-//! Runs the recovery, power-cut and relayout suites again on encrypted files.
+//! Runs the recovery, power-cut and relayout suites again on encrypted files, and tests the change of keys.
 
-#[macro_use]
-extern crate rondo_time_limit;
+use std::process::Command;
 
-mod compression;
-mod crash_states;
-#[expect(dead_code, reason = "the other suites use the rest")]
-mod engines;
-mod full_disk;
-mod lost_files;
-mod new_directory;
-mod ranges;
-mod read_errors;
-mod recovery;
-mod relayout;
-mod reuse;
-mod runs;
-mod sorted_store_crash;
-mod support;
+use crate::support::Dice;
+use crate::support::life::{Life, power_cuts};
+use crate::support::traced::TracedDisk;
+use crate::{ENCRYPT_ALL, ENCRYPTS, keyring};
 
-use rondo_storage::Keyring;
-use support::Dice;
-use support::life::{Life, power_cuts};
-use support::traced::TracedDisk;
+const SUITES: [&str; 12] = [
+    "compression::",
+    "crash_states::",
+    "full_disk::",
+    "lost_files::",
+    "new_directory::",
+    "ranges::",
+    "read_errors::",
+    "recovery::",
+    "relayout::",
+    "reuse::",
+    "runs::",
+    "sorted_store_crash::",
+];
 
-/// The keys for all files that the suites create.
-fn keyring() -> Keyring {
-    Keyring::of_test()
+#[test]
+#[ignore = "second tier: repeats other suites"]
+fn the_suites_pass_on_encrypted_files() {
+    let mut suites = Command::new(std::env::current_exe().expect("the test program"));
+    suites.args(SUITES).arg("encrypted::files_are_encrypted_if_the_environment_asks_for_it");
+    let output = suites.env(ENCRYPT_ALL, "1").output().expect("it starts");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}");
+    for suite in SUITES {
+        assert!(printed.contains(&format!("test {suite}")), "{suite} has no test");
+    }
 }
 
 #[test]
-fn the_files_of_these_suites_are_encrypted() {
-    let life = Life::begin();
-    let files = life.disk.files();
-    assert!(!files.is_empty() && files.values().all(|bytes| bytes.starts_with(b"RONDOENC")));
+fn files_are_encrypted_if_the_environment_asks_for_it() {
+    let files = Life::begin().disk.files();
+    let is_asked_for = std::env::var_os(ENCRYPT_ALL).is_some();
+    assert!(!files.is_empty() && files.values().all(|bytes| bytes.starts_with(b"RONDOENC") == is_asked_for));
 }
 
 /// A start with a new first cluster key rewraps the keys of all files.
 #[test]
 fn no_power_cut_while_keys_are_wrapped_again_loses_a_file() {
+    ENCRYPTS.set(true);
     let mut life = Life::begin();
     (0..8).for_each(|key| life.put(key, 9000));
     life.checkpoint(1).expect("checkpointed");

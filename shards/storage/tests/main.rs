@@ -8,6 +8,7 @@ mod compression;
 mod crash_states;
 mod disk_health;
 mod each_file;
+mod encrypted;
 mod engines;
 mod full_disk;
 mod golden;
@@ -30,12 +31,21 @@ mod sorted_store_crash;
 mod sorted_store_model;
 mod std_disk;
 mod store_worker;
-#[expect(dead_code, reason = "the encrypted suites use the rest")]
 mod support;
+
+use std::cell::Cell;
 
 use rondo_storage::Keyring;
 
-/// The keys for all files that the suites create. `encrypted.rs` runs some of the suites with others.
+/// Makes all tests of this program encrypt their files.
+const ENCRYPT_ALL: &str = "RONDO_TEST_ENCRYPTED";
+
+thread_local! {
+    /// Whether the current test encrypts its files.
+    static ENCRYPTS: Cell<bool> = Cell::new(std::env::var_os(ENCRYPT_ALL).is_some());
+}
+
+/// The keys for all files that the suites create.
 fn keyring() -> Keyring {
-    Keyring::PLAIN
+    if ENCRYPTS.get() { Keyring::of_test() } else { Keyring::PLAIN }
 }
