@@ -1,7 +1,7 @@
 //! Single HTTP requests, and polling for conditions.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ureq::Agent;
 use ureq::config::AutoHeaderValue;
@@ -12,9 +12,23 @@ use crate::launcher::wait_until;
 /// The timeout for anything that a test expects to happen soon. It is generous, because many tests share two cores.
 pub const SOON: Duration = Duration::from_secs(90);
 
+/// The shortest and the longest pause between two polls of a condition.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// Polls `condition` for at most [`SOON`]. Returns whether it became true.
-pub fn eventually(condition: impl FnMut() -> bool) -> bool {
-    wait_until(SOON, Duration::from_millis(10), condition)
+///
+/// Many conditions start a program, which takes CPU time from the nodes that they wait for. So the pause is a tenth of
+/// the time waited so far.
+pub fn eventually(mut condition: impl FnMut() -> bool) -> bool {
+    let began = Instant::now();
+    wait_until(SOON, Duration::ZERO, || {
+        let is_met = condition();
+        if !is_met {
+            std::thread::park_timeout((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+        }
+        is_met
+    })
 }
 
 /// Sends a GET and returns the status and the body, or `None` if there is no response.
