@@ -133,11 +133,11 @@ fn a_backup_of_the_cluster_brings_the_quotas_back() {
 }
 
 #[test]
-#[ignore = "second tier: unpacks the released programs"]
+#[ignore = "second tier: needs the released programs"]
 fn released_clients_wait_for_a_quota_and_report_a_suspension() {
     let cluster = TestCluster::start(1, 1);
     let (node, address) = (&cluster.nodes()[0], cluster.addresses().remove(0));
-    for commit in ["6621e0e", "3fa44d23", "a295e246"] {
+    for commit in ["6621e0e", "3fa44d23", "a295e246", "0b0f17cd"] {
         let Some(folder) = released(commit) else { return };
         let program = unpack_program(&folder, cluster.directory.path());
         let put = || {

@@ -2,32 +2,32 @@
 //! then get users and TLS, and their command lines keep working.
 //!
 //! The released programs and data are stored beside the repository, in `../shared/released`, or in `RONDO_RELEASED`.
-//! Without them these tests are skipped.
+//! Without them these tests are skipped, which fails the full run of CI.
 
 mod admin_api;
-mod closed;
+mod backups;
 mod joining;
 mod lock;
+mod opens;
 mod store;
+mod stored;
 mod watch;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use rondo_client::Login;
 use rondo_client::blocking::Client;
-use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::support::account::{Account, Load, patient};
-use crate::support::dev::Dev;
 use crate::support::{TestCluster, eventually, skip};
 
 /// The released commits.
 const FIRST: &str = "6621e0e";
 const SECOND: &str = "3fa44d23";
 const THIRD: &str = "a295e246";
+const FOURTH: &str = "0b0f17cd";
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;
@@ -87,6 +87,12 @@ fn nodes_of_the_third_release_are_upgraded_one_by_one_without_a_failed_request()
     upgrade_under_load(THIRD);
 }
 
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn nodes_of_the_fourth_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(FOURTH);
+}
+
 fn upgrade_under_load(commit: &str) {
     let Some(folder) = released(commit) else { return };
     let mut cluster = TestCluster::lay_out(3, 2);
@@ -140,76 +146,4 @@ fn upgrade_under_load(commit: &str) {
     load.finish_well();
     kept.check_all(&connect_as_shop(), &patient());
     busy.check_all(&connect_as_shop(), &patient());
-}
-
-/// Gets each key with `rondo batch`, and returns its values; none if it is absent.
-fn get(dev: &Dev, keyspace: &str, keys: &[String]) -> Vec<Vec<String>> {
-    let directory = TempDir::new().expect("a temporary directory");
-    let file = directory.path().join("gets");
-    let gets = keys.iter().map(|key| format!("{}\n", json!({ "op": "get", "key": key }))).collect::<String>();
-    std::fs::write(&file, gets).expect("written");
-    let file = file.to_str().expect("the path is text");
-    let own = Path::new(env!("CARGO_BIN_EXE_rondo"));
-    let output = run(own, &["batch", file, "--keyspace", keyspace, "--addr", &dev.client(0)]);
-    let answers = String::from_utf8(output.stdout).expect("JSON is text");
-    let values_of = |line: &str| {
-        let answer: Value = serde_json::from_str(line).expect("JSON");
-        assert!(["found", "not_found"].contains(&answer["result"].as_str().expect("a word")), "{answer}");
-        let values = answer["values"].as_array().into_iter().flatten();
-        let mut values: Vec<_> = values.map(|value| value["value"].as_str().expect("text").to_owned()).collect();
-        values.sort();
-        values
-    };
-    answers.lines().map(values_of).collect()
-}
-
-fn check(dev: &Dev, keyspace: &str, expected: &[(String, Vec<&str>)]) {
-    let keys: Vec<String> = expected.iter().map(|(key, _)| key.clone()).collect();
-    let found = get(dev, keyspace, &keys);
-    assert_eq!(found.len(), keys.len());
-    for ((key, expected), found) in expected.iter().zip(found) {
-        assert!(found == *expected, "{keyspace} {key}: {:.80}", format!("{found:?}"));
-    }
-}
-
-/// The expected content of the keyspace `default`, according to `released/README.md`.
-fn stored_keys(was_killed: bool) -> Vec<(String, Option<String>)> {
-    let last = if was_killed { 600 } else { 400 };
-    let value = |number: u32| match number {
-        401.. => Some(format!("late-{number}")),
-        _ if number.is_multiple_of(10) => None,
-        _ if number.is_multiple_of(2) => Some(format!("first-{number}")),
-        _ => Some(format!("second-{number}")),
-    };
-    (1..=last).map(|number| (format!("k{number}"), value(number))).collect()
-}
-
-/// The directories were copied to another machine.
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn released_data_opens_whole_and_its_cluster_can_be_changed() {
-    let Some(folder) = released(FIRST) else { return };
-    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
-    for (archive, was_killed) in [("clean-sled.tar.xz", false), ("killed-sled.tar.xz", true)] {
-        let directory = TempDir::new().expect("a temporary directory");
-        sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(archive), directory.path()]);
-        let dev = Dev::start_on(directory, "data-sled", BASE_PORT, ":", 2);
-
-        let stored = stored_keys(was_killed);
-        let large = "x".repeat(700_000);
-        let mut expected: Vec<(String, Vec<&str>)> =
-            stored.iter().map(|(key, value)| (key.clone(), value.as_deref().into_iter().collect())).collect();
-        expected.extend([("long".to_owned(), vec!["ttl"]), ("big".to_owned(), vec![&large])]);
-        check(&dev, "default", &expected);
-        check(&dev, "carts", &["c1", "c2", "c3"].map(|key| (key.to_owned(), vec!["apples", "pears"])));
-        let first = if was_killed { "108" } else { "8" };
-        let registers = [("n1", first), ("n2", "15"), ("n3", "22"), ("lease", "me")];
-        check(&dev, "registers", &registers.map(|(key, value)| (key.to_owned(), vec![value])));
-        check(&dev, "released", &[("r1".to_owned(), vec!["v1"])]);
-
-        let admin = dev.admin(0).to_string();
-        let create = ["keyspace", "create", "new", "--admin", &admin];
-        let is_changed = eventually(|| run(Path::new(env!("CARGO_BIN_EXE_rondo")), &create).status.success());
-        assert!(is_changed, "the members cannot agree on a new keyspace");
-    }
 }
