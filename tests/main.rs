@@ -34,6 +34,7 @@ mod healing;
 mod hostile;
 mod http_login;
 mod keyspaces;
+mod linters;
 mod logs;
 mod manual;
 mod memory;

@@ -14,7 +14,7 @@ use crate::released::{released, unpack_program};
 use crate::support::python::python_with;
 use crate::support::{REGISTERS, TestCluster, skip};
 
-const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/client");
+pub const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/client");
 const GO_MODULE: &str = "rondo.example/rondo.git/client/go";
 const DEBIAN_MAVEN: &str = "/usr/share/maven-repo";
 /// The output of the program in each README.
@@ -26,7 +26,7 @@ const QUICK_JVM: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /// Returns the standard output.
 #[track_caller]
-fn succeed(command: &mut Command) -> String {
+pub fn succeed(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let (printed, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{command:?}:\n{printed}\n{errors}");
@@ -34,7 +34,7 @@ fn succeed(command: &mut Command) -> String {
 }
 
 /// Reports a skipped test unless all commands succeed.
-fn has_tools(commands: &[&str]) -> bool {
+pub fn has_tools(commands: &[&str]) -> bool {
     let works = |command: &&&str| Command::new("sh").args(["-c", command]).output().is_ok_and(|it| it.status.success());
     let missing = commands.iter().find(|command| !works(command));
     missing.inspect(|command| skip(&format!("a client's tests: `{command}` fails"))).is_none()
@@ -84,7 +84,7 @@ fn write_readme_program(language: &str, cluster: &TestCluster, file: &Path) {
     fs::write(file, program.replace("127.0.0.1:7600", &cluster.addresses()[0])).expect("written");
 }
 
-fn go(directory: impl AsRef<Path>, arguments: &[&str]) -> Command {
+pub fn go(directory: impl AsRef<Path>, arguments: &[&str]) -> Command {
     let mut go = Command::new("go");
     go.args(arguments).current_dir(directory).envs([("GOPROXY", "off"), ("GOTOOLCHAIN", "local")]);
     go.env("GOFLAGS", "-buildvcs=false -modcacherw");
@@ -126,7 +126,7 @@ fn java(class_path: impl AsRef<OsStr>) -> Command {
     java
 }
 
-fn java_files(directory: &str) -> Vec<PathBuf> {
+pub fn java_files(directory: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(format!("{CLIENTS}/{directory}")).expect("it is there");
     entries.flatten().map(|entry| entry.path()).collect()
 }
@@ -173,13 +173,9 @@ fn the_go_module_from_a_git_repository_conforms_without_data_races() {
 
 #[test]
 #[ignore = "second tier: needs Go"]
-fn the_go_client_passes_its_linters_tests_and_examples() {
+fn the_go_client_passes_its_tests_and_examples() {
     if !has_tools(&["go version"]) {
         return;
-    }
-    for module in ["go", "conformance/adapters/go"].map(|module| format!("{CLIENTS}/{module}")) {
-        assert_eq!(succeed(Command::new("gofmt").arg("-l").arg(&module)), "", "these files need gofmt");
-        succeed(&mut go(module, &["vet", "./..."]));
     }
     let cluster = TestCluster::start_with(1, 2, REGISTERS);
     succeed(go(format!("{CLIENTS}/go"), &["test", "-count=1", "./..."]).env("RONDO_ADDR", &cluster.addresses()[0]));
@@ -238,17 +234,6 @@ fn maven_builds_the_module_from_the_pom() {
     let mut describe = java("");
     describe.arg("--module-path").arg(project.join(format!("target/rondo-client-{}.jar", env!("CARGO_PKG_VERSION"))));
     assert!(succeed(describe.args(["--describe-module", "rondo.client"])).contains("exports rondo.client"));
-}
-
-#[test]
-#[ignore = "second tier: needs ruff and mypy"]
-fn the_conformance_suite_pleases_its_linters() {
-    let cache = format!("--cache-dir={}/mypy-conformance", env!("CARGO_TARGET_TMPDIR"));
-    for words in [&["ruff", "check", "--no-cache"][..], &["ruff", "format", "--check", "--no-cache"], &["mypy", &cache]]
-    {
-        let Some(mut python) = python_with(words[0]) else { return };
-        succeed(python.arg("-m").args(words).current_dir(format!("{CLIENTS}/conformance")));
-    }
 }
 
 #[test]

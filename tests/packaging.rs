@@ -27,7 +27,7 @@ fn read(file: &str) -> String {
 }
 
 /// Asserts that the checker accepts `file`, and rejects it after `good` is replaced by `bad`.
-fn check(program: &str, arguments: &[&str], file: &str, (good, bad): (&str, &str)) {
+pub fn check(program: &str, arguments: &[&str], file: &str, (good, bad): (&str, &str)) {
     let directory = tempfile::tempdir().expect("a directory");
     let text = read(file);
     assert!(text.contains(good), "{file} has no {good:?}");
@@ -43,13 +43,6 @@ fn check(program: &str, arguments: &[&str], file: &str, (good, bad): (&str, &str
 #[ignore = "second tier: needs a linter"]
 fn the_dockerfile_pleases_its_linter() {
     check("hadolint", &[], "Dockerfile", ("rust:1.95-bookworm", "rust"));
-}
-
-#[test]
-#[ignore = "second tier: needs a linter"]
-fn the_workflows_please_their_linter() {
-    check("actionlint", &[], ".github/workflows/ci.yml", ("runs-on:", "run-on:"));
-    check("actionlint", &[], ".github/workflows/release.yml", ("matrix.runner", "matrix.machine"));
 }
 
 #[test]

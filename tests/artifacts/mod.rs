@@ -97,17 +97,6 @@ fn the_wheel_passes_its_tests_against_the_archive() {
 }
 
 #[test]
-#[ignore = "second tier: needs ruff and mypy"]
-fn the_python_client_pleases_its_linters() {
-    let cache = format!("--cache-dir={}/mypy", env!("CARGO_TARGET_TMPDIR"));
-    for words in [&["ruff", "check", "--no-cache"][..], &["ruff", "format", "--check", "--no-cache"], &["mypy", &cache]]
-    {
-        let Some(mut python) = python_with(&format!("{}, redis", words[0])) else { return };
-        succeed(python.arg("-m").args(words).current_dir(format!("{CHECKOUT}/client/python")));
-    }
-}
-
-#[test]
 fn everything_that_names_the_version_agrees() {
     for file in ["client/python/Cargo.toml", "packaging/kubernetes.yaml", "CHANGELOG.md", "README.md"] {
         let text = std::fs::read_to_string(file).expect("it is there");
