@@ -1,4 +1,4 @@
-//! Runs the README's first command as it is written, and uses the cluster that it starts.
+//! Runs the README's first command as it is written, and the README's load on the cluster that it starts.
 
 use std::fs;
 use std::path::absolute;
@@ -26,7 +26,9 @@ pub fn check() -> Result<(), String> {
     script.args(["--signal=KILL", SECONDS_MAX, "unshare"]).args(UNSHARE).args(["bash", "-eux"]);
     script.arg(absolute("tests/artifacts/source.sh").map_err(failed)?).args(command.split_whitespace());
     script.env("CARGO_TARGET_DIR", absolute(target()).map_err(failed)?).env("VERSION", env!("CARGO_PKG_VERSION"));
-    output(script.current_dir(&directory)).map(drop)
+    script.env("README", absolute("README.md").map_err(failed)?);
+    print!("{}", String::from_utf8_lossy(&output(script.current_dir(&directory))?));
+    Ok(())
 }
 
 fn first_cargo_command(readme: &str) -> Option<&str> {
