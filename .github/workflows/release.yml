@@ -15,6 +15,8 @@ defaults:
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
+    with:
+      full: true
 
   build:
     needs: test

@@ -1,4 +1,4 @@
-//! Runs the checks that a change must pass, and prints their times and the count of tests.
+//! Runs the gate that each change must pass, or all checks, and prints their times and the count of tests.
 //!
 //! A step that fails does not hide the later ones: all run, and the exit status says whether any failed.
 
@@ -8,9 +8,12 @@ mod count;
 mod first_command;
 mod planted_features;
 mod python_module;
+mod second_tier;
 mod seed;
+mod slowest;
 mod steps;
 
+use std::cell::LazyCell;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -19,24 +22,36 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::proc::{cargo, command_line, release};
+use crate::proc::{cargo, command_line, release, target};
 use background::Background;
 use count::Count;
-use steps::{Action, Lane, STEPS, Step};
+use second_tier::Group;
+use slowest::TestTimes;
+use steps::{Action, Lane, STEPS, Scope, Step};
+
+/// The seeds that the simulator runs by default. Those of the gate run in the build of the tests, which is slower.
+const GATE_SEEDS: u64 = 30;
+const FULL_SEEDS: u64 = 500;
+/// A longer command line is cut in the log: it names many tests.
+const SHOWN_CHARS_MAX: usize = 300;
 
 /// Options of `cargo xtask ci`.
 #[derive(Args)]
 pub struct CiOptions {
+    /// Run all checks instead of the gate.
+    #[arg(long)]
+    full: bool,
     /// Run only these steps, and those that build their programs.
     #[arg(long, value_name = "STEPS", value_delimiter = ',', value_parser = step_names())]
     only: Vec<String>,
     /// Leave these steps out.
     #[arg(long, value_name = "STEPS", value_delimiter = ',', value_parser = step_names(), hide_possible_values = true)]
     skip: Vec<String>,
-    /// The number of seeds that the simulator runs.
-    #[arg(long, default_value_t = 500)]
-    seeds: u64,
-    /// The first seed of the simulator, and the seed of the fault lab [default: derived from the commit].
+    /// The number of seeds that the simulator runs [default: 30, or 500 with --full].
+    #[arg(long)]
+    seeds: Option<u64>,
+    /// The first seed of the simulator. It also seeds the fault lab, and chooses the slow tests of the gate [default:
+    /// derived from the commit].
     #[arg(long)]
     from: Option<u64>,
     /// Run one step at a time. By default, builds and simulations run at low priority beside the tests.
@@ -47,11 +62,12 @@ pub struct CiOptions {
     deny_skips: bool,
 }
 
-/// The seeds of one run.
+/// The choices that hold for all steps of one run.
 #[derive(Clone, Copy)]
-struct Seeds {
-    first: u64,
-    count: u64,
+struct Plan {
+    scope: Scope,
+    first_seed: u64,
+    seed_count: u64,
 }
 
 /// The result of a step, and how long it ran.
@@ -66,28 +82,39 @@ fn step_names() -> PossibleValuesParser {
 
 /// Runs the chosen steps. `Err` names the ones that failed.
 pub fn run(options: &CiOptions) -> Result<(), String> {
-    let (began, steps) = (Instant::now(), chosen(&options.only, &options.skip));
-    let seeds = Seeds { first: options.from.unwrap_or_else(seed::of_commit), count: options.seeds };
-    let repeat = format!("to repeat the seeds of this run: --from {} --seeds {}", seeds.first, seeds.count);
+    let began = Instant::now();
+    let scope = if options.full { Scope::Full } else { Scope::Gate };
+    let steps = chosen(scope, &options.only, &options.skip);
+    let plan = Plan {
+        scope,
+        first_seed: options.from.unwrap_or_else(seed::of_commit),
+        seed_count: options.seeds.unwrap_or(if options.full { FULL_SEEDS } else { GATE_SEEDS }),
+    };
+    let repeat = format!("to repeat the seeds of this run: --from {} --seeds {}", plan.first_seed, plan.seed_count);
     println!("{repeat}");
     let overlaps = !options.serial && steps.iter().any(|step| step.lane == Lane::Waiting);
     let runs_ahead = |step: &Step| overlaps && step.lane == Lane::Background;
-    let background =
-        Background::start(steps.iter().filter(|step| runs_ahead(step)).map(|step| command(step, seeds)).collect());
+    let ahead = steps.iter().filter(|step| runs_ahead(step));
+    let background = LazyCell::new(|| Background::start(ahead.map(|step| command(step, plan)).collect()));
     let (mut count, mut failures, mut summary) = (Count::default(), Vec::new(), Vec::new());
-    for step in steps {
+    for step in &steps {
         println!("\n=== {}", step.name);
         let (turn, mut own) = (Instant::now(), Count::default());
         let mut on_line = |line: &str| {
+            // Cargo has released its lock on the build when the tests print. The background may take it from then on.
+            if step.lane == Lane::Waiting {
+                LazyCell::force(&background);
+            }
             own.add_line(line);
             print_blocking(line);
         };
         let Outcome { result, duration } = if runs_ahead(step) {
             background.wait_for_next(&mut on_line)
         } else {
-            let result = command(step, seeds).and_then(|mut command| execute(&mut command, &mut on_line));
+            let result = command(step, plan).and_then(|mut command| execute(&mut command, &mut on_line));
             Outcome { result, duration: turn.elapsed() }
         };
+        let result = result.and_then(|()| own.require_releases(scope));
         let result = result.and_then(|()| if options.deny_skips { own.deny_skips() } else { Ok(()) });
         if let Err(why) = &result {
             println!("{why}");
@@ -103,6 +130,7 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
     // Repeated at the end, so that the last lines of a long log show the reason.
     println!("\n{}\n{:<16}{:>5} s\n{repeat}", summary.join("\n"), "total", began.elapsed().as_secs());
     count.skips.iter().for_each(|skip| println!("SKIPPED {skip}"));
+    count.repeats.iter().for_each(|repeat| println!("REPEATED {repeat}"));
     count.failed_tests.iter().for_each(|test| println!("FAILED: {test}"));
     println!("\n{} passed, {} failed, {} skipped", count.passed, count.failed, count.skips.len());
     if failures.is_empty() { Ok(()) } else { Err(format!("failed: {}", failures.join(", "))) }
@@ -120,23 +148,31 @@ fn print_blocking(line: &str) {
 pub fn call(name: &str) -> Result<(), String> {
     match STEPS.iter().find(|step| step.name == name).map(|step| &step.action) {
         Some(Action::Call(function)) => function(),
-        Some(Action::Cargo(_) | Action::CargoWithoutTools(_) | Action::Release(..)) | None => {
-            Err(format!("{name} is not a function of xtask: use `cargo xtask ci --only STEP`"))
-        }
+        Some(
+            Action::Cargo(_)
+            | Action::CargoWithoutTools(_)
+            | Action::Ignored(_)
+            | Action::TestBuild(..)
+            | Action::Release(..),
+        )
+        | None => Err(format!("{name} is not a function of xtask: use `cargo xtask ci --only STEP`")),
     }
 }
 
-fn chosen(only: &[String], skip: &[String]) -> Vec<&'static Step> {
+/// `only` may name any step, also one that the scope leaves out.
+fn chosen(scope: Scope, only: &[String], skip: &[String]) -> Vec<&'static Step> {
     let is_in = |names: &[String], step: &Step| names.iter().any(|name| name == step.name);
-    let is_named = |step: &Step| (only.is_empty() || is_in(only, step)) && !is_in(skip, step);
+    let is_in_scope = |step: &Step| step.only_in.is_none_or(|only_in| only_in == scope);
+    let is_named = |step: &Step| (only.is_empty() && is_in_scope(step) || is_in(only, step)) && !is_in(skip, step);
     let is_needed = |step: &Step| STEPS.iter().any(|other| is_named(other) && other.needs.contains(&step.name));
     STEPS.iter().filter(|step| is_named(step) || is_needed(step) && !is_in(skip, step)).collect()
 }
 
 /// The process of a step. A function of xtask gets one too, so that its output is counted and its priority can be set.
-fn command(step: &Step, seeds: Seeds) -> Result<Command, String> {
+fn command(step: &Step, plan: Plan) -> Result<Command, String> {
     let with = |mut command: Command, arguments: &str| {
-        command.args(arguments.split_whitespace());
+        let arguments = arguments.replace("SEEDS", &plan.seed_count.to_string());
+        command.args(arguments.replace("FROM", &plan.first_seed.to_string()).split_whitespace());
         command
     };
     Ok(match step.action {
@@ -146,16 +182,10 @@ fn command(step: &Step, seeds: Seeds) -> Result<Command, String> {
             with(Command::new("echo"), &format!("SKIPPED {}: librocksdb-dev is not installed", step.name))
         }
         Action::Cargo(arguments) => with(cargo(), arguments),
-        Action::CargoWithoutTools(arguments) => {
-            let runner = base_tools::runner().map_err(|error| format!("cannot link the base tools: {error}"))?;
-            let mut cargo = cargo();
-            cargo.args(["--config", &runner]);
-            with(cargo, arguments)
-        }
-        Action::Release(program, arguments) => with(
-            Command::new(release(program)),
-            &arguments.replace("SEEDS", &seeds.count.to_string()).replace("FROM", &seeds.first.to_string()),
-        ),
+        Action::CargoWithoutTools(arguments) => with(cargo_without_tools(&[])?, arguments),
+        Action::Ignored(group) => ignored_tests(group, plan)?,
+        Action::TestBuild(program, arguments) => with(Command::new(target().join("debug").join(program)), arguments),
+        Action::Release(program, arguments) => with(Command::new(release(program)), arguments),
         // This path stays valid when a build replaces the program's file.
         Action::Call(_) => {
             with(Command::new(format!("/proc/{}/exe", std::process::id())), &format!("call {}", step.name))
@@ -163,16 +193,44 @@ fn command(step: &Step, seeds: Seeds) -> Result<Command, String> {
     })
 }
 
-/// Runs a program, and passes on each line of its output as it appears.
+/// The gate installs no optional programs for the groups that it runs, so these groups never see any.
+fn ignored_tests(group: Group, plan: Plan) -> Result<Command, String> {
+    let mut command = match group {
+        Group::Released | Group::Slow => cargo_without_tools(base_tools::UNPACKERS)?,
+        Group::Linters | Group::Troubles | Group::WithTools => cargo(),
+    };
+    command.args(["test", "--workspace", "--no-fail-fast", "--tests", "--", "--ignored", "--exact"]);
+    if group == Group::Troubles {
+        command.arg("--test-threads=1");
+    }
+    let tests = group.tests()?;
+    let is_shared = group == Group::Slow && plan.scope == Scope::Gate;
+    command.args(if is_shared { second_tier::part(tests, plan.first_seed) } else { tests });
+    Ok(command)
+}
+
+fn cargo_without_tools(further: &[&str]) -> Result<Command, String> {
+    let runner = base_tools::runner(further).map_err(|error| format!("cannot link the base tools: {error}"))?;
+    let mut cargo = cargo();
+    cargo.args(["--config", &runner]);
+    Ok(cargo)
+}
+
+/// Runs a program, and passes on each line of its output as it appears. Then prints its slowest tests.
 fn execute(command: &mut Command, on_line: &mut impl FnMut(&str)) -> Result<(), String> {
-    let shown = command_line(command);
+    let shown = format!("{:.SHOWN_CHARS_MAX$}", command_line(command));
     println!("{shown}");
+    let times = TestTimes::of(command)?;
     let failed = |error| format!("{shown}: {error}");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(failed)?;
     for line in BufReader::new(child.stdout.take().expect("stdout is piped")).split(b'\n') {
         on_line(&String::from_utf8_lossy(&line.map_err(failed)?));
     }
     let status = child.wait().map_err(failed)?;
+    let slowest = times.slowest()?;
+    if !slowest.is_empty() {
+        print_blocking(&format!("the slowest tests:\n{}", slowest.join("\n")));
+    }
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 
@@ -180,27 +238,49 @@ fn execute(command: &mut Command, on_line: &mut impl FnMut(&str)) -> Result<(), 
 mod tests {
     use super::*;
 
-    fn names(only: &[&str], skip: &[&str]) -> Vec<&'static str> {
+    fn names(scope: Scope, only: &[&str], skip: &[&str]) -> Vec<&'static str> {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        chosen(&owned(only), &owned(skip)).iter().map(|step| step.name).collect()
+        chosen(scope, &owned(only), &owned(skip)).iter().map(|step| step.name).collect()
     }
 
     #[test]
     fn chosen_steps_run_in_order_behind_their_builds() {
-        assert_eq!(names(&["clippy", "format"], &[]), ["format", "clippy"]);
-        assert_eq!(names(&["power-cuts"], &[]), ["build", "checked", "power-cuts"]);
-        assert_eq!(names(&["seeds"], &["checked"]), ["seeds"]);
-        assert_eq!(names(&[], &["doc"]).len(), STEPS.len() - 1);
+        assert_eq!(names(Scope::Gate, &["clippy", "format"], &[]), ["format", "clippy"]);
+        assert_eq!(names(Scope::Gate, &["power-cuts"], &[]), ["build", "checked", "power-cuts"]);
+        assert_eq!(names(Scope::Full, &["seeds"], &["checked"]), ["seeds"]);
+        assert!(!names(Scope::Full, &[], &["doc"]).contains(&"doc"));
     }
 
     #[test]
-    fn a_step_needs_only_earlier_ones_and_in_the_background_only_those_of_the_background() {
+    fn the_gate_makes_no_release_build_and_the_full_run_lacks_only_its_few_seeds() {
+        let gate = names(Scope::Gate, &[], &[]);
+        assert!(["release", "dist", "checked", "instructions"].iter().all(|name| !gate.contains(name)), "{gate:?}");
+        for name in ["format", "linters", "released", "slow-tests", "tests", "few-seeds", "clippy"] {
+            assert!(gate.contains(&name), "{name}");
+        }
+        let full = names(Scope::Full, &[], &[]);
+        let lacking: Vec<_> = STEPS.iter().map(|step| step.name).filter(|name| !full.contains(name)).collect();
+        assert_eq!(lacking, ["few-seeds"]);
+    }
+
+    #[test]
+    fn a_step_needs_only_earlier_ones_and_in_the_background_none_that_may_still_wait_for_its_turn() {
+        let first_waiting = STEPS.iter().position(|step| step.lane == Lane::Waiting).expect("the tests wait");
         for (index, step) in STEPS.iter().enumerate() {
             for name in step.needs {
-                let needed = STEPS[..index].iter().find(|earlier| earlier.name == *name);
+                let needed = STEPS[..index].iter().position(|earlier| earlier.name == *name);
                 let needed = needed.unwrap_or_else(|| panic!("{name} does not come before {}", step.name));
-                assert!(step.lane != Lane::Background || needed.lane == Lane::Background, "{}", step.name);
+                let has_ended = needed < first_waiting || STEPS[needed].lane == Lane::Background;
+                assert!(step.lane != Lane::Background || has_ended, "{}", step.name);
             }
+        }
+    }
+
+    #[test]
+    fn the_manual_names_every_step() {
+        let manual = include_str!("../../docs/testing.md");
+        for step in STEPS {
+            assert!(manual.contains(&format!("`{}`", step.name)), "docs/testing.md lacks the step {}", step.name);
         }
     }
 }

@@ -30,7 +30,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Chore {
-    /// Run every check that a change must pass; the last line counts the tests.
+    /// Run the checks that each change must pass, or all with --full; the last line counts the tests.
     Ci(ci::CiOptions),
     /// Make the archive, the Debian package, the container image, the wheel and the jar, with their checksums.
     Dist(dist::DistOptions),

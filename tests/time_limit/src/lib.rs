@@ -2,11 +2,13 @@
 //!
 //! `#[macro_use] extern crate rondo_time_limit;` at the root of a test program replaces `#[test]` in all its modules. A thread cannot be
 //! cancelled, so a test that exceeds the limit ends the whole program and its child processes.
+//!
+//! If `RONDO_TEST_TIMES` names a file, each test appends a line to it: its duration in milliseconds, and its name.
 
 use std::fs;
 use std::io::Write;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub use rondo_time_limit_macro::test;
 use rustix::process::{Pid, Signal, kill_process};
@@ -21,6 +23,8 @@ const FAILED: i32 = 101;
 /// Ends the process unless it is dropped in time.
 pub struct TimeLimit {
     _running: Sender<()>,
+    test: String,
+    began: Instant,
 }
 
 impl TimeLimit {
@@ -31,6 +35,7 @@ impl TimeLimit {
 
     fn of(limit: Duration, test: String) -> TimeLimit {
         let (_running, ended) = mpsc::channel();
+        let time_limit = TimeLimit { _running, test: test.clone(), began: Instant::now() };
         std::thread::spawn(move || {
             if ended.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
                 // Not `println!`, whose output the harness would capture and never show.
@@ -39,7 +44,19 @@ impl TimeLimit {
                 std::process::exit(FAILED);
             }
         });
-        TimeLimit { _running }
+        time_limit
+    }
+}
+
+impl Drop for TimeLimit {
+    fn drop(&mut self) {
+        let Some(path) = std::env::var_os("RONDO_TEST_TIMES") else { return };
+        // One write, because several tests append at once.
+        let line = format!("{} {}\n", self.began.elapsed().as_millis(), self.test);
+        let file = fs::OpenOptions::new().append(true).open(&path);
+        if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
+            eprintln!("the duration of {} is not recorded in {}: {error}", self.test, path.display());
+        }
     }
 }
 

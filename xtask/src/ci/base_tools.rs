@@ -1,4 +1,4 @@
-//! Hides optional programs from the first tier of tests, which must pass on any machine.
+//! Hides optional programs from the tests that must pass on any machine.
 
 use std::path::{Path, absolute};
 use std::{env, fs, io};
@@ -12,15 +12,19 @@ const PROGRAMS: &[&str] = &[
     "truncate", "umount", "unshare", "wc",
 ];
 
-/// A cargo setting that runs tests with only [`PROGRAMS`] in their `PATH`. The compiler keeps the full `PATH`.
-pub fn runner() -> io::Result<String> {
+/// The further programs of the slow tests, which unpack the released versions.
+pub const UNPACKERS: &[&str] = &["chmod", "tar", "xz"];
+
+/// A cargo setting that runs tests with only [`PROGRAMS`] and `further` in their `PATH`. The compiler keeps the full
+/// `PATH`.
+pub fn runner(further: &[&str]) -> io::Result<String> {
     let directory = absolute(target().join("base-tools"))?;
     match fs::remove_dir_all(&directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => fs::create_dir_all(&directory)?,
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    for name in PROGRAMS {
+    for name in PROGRAMS.iter().chain(further) {
         if let Some(program) = env::split_paths(&path).map(|entry| entry.join(name)).find(|file| Path::is_file(file)) {
             std::os::unix::fs::symlink(program, directory.join(name))?;
         }

@@ -1,8 +1,12 @@
 //! Counts tests from the output of the test harness, so that only tests that ran are counted.
 
-/// Parts of the reasons for a skip that no installation can remove: an interface that newer kernels lack, another kind
-/// of processor, and the files of released versions, which are not in the repository.
-const UNAVOIDABLE: [&str; 3] = ["cgroup v1", "x86-64", "has no program of"];
+use super::steps::Scope;
+
+/// Parts of the reasons for a skip that no installation can remove: an interface that newer kernels lack, and another
+/// kind of processor.
+const UNAVOIDABLE: [&str; 2] = ["cgroup v1", "x86-64"];
+/// Part of the reason for a skip for lack of a released version. Its files are not in the repository.
+const NO_RELEASE: &str = "has no program of";
 
 /// The totals of the test harness's summary lines.
 #[derive(Default)]
@@ -11,6 +15,8 @@ pub struct Count {
     pub failed: u64,
     /// The reasons of the tests that were skipped.
     pub skips: Vec<String>,
+    /// The tests that repeated something after a failure, with the reasons.
+    pub repeats: Vec<String>,
     /// The harness's lines about tests that failed, and where they panicked.
     pub failed_tests: Vec<String>,
 }
@@ -22,6 +28,9 @@ impl Count {
         // The harness may have begun the line for another test.
         if let Some((_, reason)) = line.split_once("SKIPPED ") {
             self.skips.push(reason.to_owned());
+        }
+        if let Some((_, repeat)) = line.split_once("REPEATED ") {
+            self.repeats.push(repeat.to_owned());
         }
         if line.starts_with("test ") && line.ends_with("... FAILED") || line.starts_with("thread '") {
             self.failed_tests.push(line.to_owned());
@@ -38,9 +47,17 @@ impl Count {
         }
     }
 
+    /// Fails a full run if a test of a released version was skipped.
+    pub fn require_releases(&self, scope: Scope) -> Result<(), String> {
+        match self.skips.iter().find(|reason| scope == Scope::Full && reason.contains(NO_RELEASE)) {
+            Some(reason) => Err(format!("{reason}; the full run needs them: set RONDO_RELEASED to their folder")),
+            None => Ok(()),
+        }
+    }
+
     /// Fails if a test was skipped for lack of something that can be installed or granted.
     pub fn deny_skips(&self) -> Result<(), String> {
-        let is_avoidable = |reason: &&str| !UNAVOIDABLE.iter().any(|part| reason.contains(part));
+        let is_avoidable = |reason: &&str| !UNAVOIDABLE.iter().chain([&NO_RELEASE]).any(|part| reason.contains(part));
         let avoidable: Vec<_> = self.skips.iter().map(String::as_str).filter(is_avoidable).collect();
         if avoidable.is_empty() {
             return Ok(());
@@ -54,13 +71,14 @@ impl Count {
         self.passed += step.passed.max(u64::from(is_ok && step.skips.is_empty()));
         self.failed += step.failed.max(u64::from(!is_ok));
         self.skips.extend(step.skips);
+        self.repeats.extend(step.repeats);
         self.failed_tests.extend(step.failed_tests);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Count;
+    use super::{Count, Scope};
 
     #[test]
     fn closing_lines_of_the_harness_are_added_up() {
@@ -94,6 +112,21 @@ mod tests {
         let count =
             count_of(&["SKIPPED released/6621e0e has no program of 6621e0e", "SKIPPED no freezer of cgroup v1"]);
         assert_eq!((count.deny_skips(), count.skips.len()), (Ok(()), 2));
+    }
+
+    #[test]
+    fn a_missing_release_fails_the_full_run_alone() {
+        let count = count_of(&["SKIPPED released/6621e0e has no program of 6621e0e"]);
+        assert_eq!(count.require_releases(Scope::Gate), Ok(()));
+        assert!(count.require_releases(Scope::Full).is_err_and(|why| why.contains("RONDO_RELEASED")));
+        assert_eq!(count_of(&["SKIPPED no freezer of cgroup v1"]).require_releases(Scope::Full), Ok(()));
+    }
+
+    #[test]
+    fn repeats_are_listed() {
+        let mut count = Count::default();
+        count.add_step(count_of(&["test other ... REPEATED page::opens: the browser crashed"]), true);
+        assert_eq!(count.repeats, ["page::opens: the browser crashed"]);
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! The steps of `cargo xtask ci`, in their order.
 
+use super::second_tier::Group;
 use super::{first_command, planted_features, python_module};
 use crate::{dist, instructions, style};
-use Action::{Call, Cargo, CargoWithoutTools, Release};
+use Action::{Call, Cargo, CargoWithoutTools, Ignored, Release, TestBuild};
 use Lane::{Background, Foreground, Waiting};
 
 /// One check, or a build for later checks.
@@ -12,6 +13,17 @@ pub struct Step {
     pub action: Action,
     /// The steps that build the programs of this one.
     pub needs: &'static [&'static str],
+    /// The one kind of run that has this step, or `None` if both have it.
+    pub only_in: Option<Scope>,
+}
+
+/// The two kinds of run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Scope {
+    /// The checks for each change. They make no release build.
+    Gate,
+    /// All checks.
+    Full,
 }
 
 /// When a step runs. No step of the foreground starts before all earlier steps have ended.
@@ -21,7 +33,7 @@ pub enum Lane {
     Foreground,
     /// Likewise, but it mostly waits, and so leaves CPU time to the background.
     Waiting,
-    /// Ahead of its turn and at low priority, if the run has a waiting step. Its result must not depend on time.
+    /// Ahead of its turn and at low priority, once a waiting step runs. Its result must not depend on time.
     Background,
 }
 
@@ -30,18 +42,31 @@ pub enum Action {
     Cargo(&'static str),
     /// Cargo, for tests that may use only the programs of [`super::base_tools`].
     CargoWithoutTools(&'static str),
+    /// These tests of the second tier.
+    Ignored(Group),
+    /// A program that the step `build` builds, and its arguments.
+    TestBuild(&'static str, &'static str),
     /// A program that the step `checked` builds, and its arguments.
     Release(&'static str, &'static str),
     Call(fn() -> Result<(), String>),
 }
 
 const fn step(name: &'static str, lane: Lane, action: Action) -> Step {
-    Step { name, lane, action, needs: &[] }
+    Step { name, lane, action, needs: &[], only_in: None }
+}
+
+/// A step of the full run alone.
+const fn full(name: &'static str, lane: Lane, action: Action) -> Step {
+    step(name, lane, action).only_in(Scope::Full)
 }
 
 impl Step {
     const fn after(self, needs: &'static [&'static str]) -> Step {
         Step { needs, ..self }
+    }
+
+    const fn only_in(self, scope: Scope) -> Step {
+        Step { only_in: Some(scope), ..self }
     }
 }
 
@@ -64,35 +89,35 @@ pub const STEPS: &[Step] = &[
     step("style", Foreground, Call(style::check)),
     step("features", Foreground, Call(planted_features::check)),
     step("build", Foreground, Cargo("test --workspace --no-run -q")),
+    step("linters", Foreground, Ignored(Group::Linters)),
+    step("released", Foreground, Ignored(Group::Released)),
+    step("slow-tests", Foreground, Ignored(Group::Slow)),
     // The README's command.
     step("tests", Waiting, CargoWithoutTools("test --workspace --no-fail-fast")),
+    step("few-seeds", Background, TestBuild("rondo-simulator", "run --seeds SEEDS --from FROM"))
+        .after(&["build"])
+        .only_in(Scope::Gate),
     // Without dev-dependencies, which may enable features that the programs fail to declare.
-    step("release", Background, Cargo("build --release -q")),
-    step("dist", Background, Call(dist::for_tests)),
-    // `golden_directories` is skipped because it is not a test: it writes golden files.
-    step(
-        "second-tier",
-        Waiting,
-        Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories:: --skip ::troubles::"),
-    )
-    .after(&["dist"]),
-    // These tests take both cores at a raised priority, which would starve any test beside them.
-    step("troubles", Foreground, Cargo("test --workspace --tests -- --ignored ::troubles:: --test-threads 1")),
-    step("checked", Background, Cargo("build-checked -q")),
-    step("readme", Foreground, Call(first_command::check)).after(&["release"]),
-    step("instructions", Foreground, Call(instructions::check)),
-    step("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))
+    full("release", Background, Cargo("build --release -q")),
+    full("dist", Background, Call(dist::for_tests)),
+    full("second-tier", Waiting, Ignored(Group::WithTools)).after(&["dist"]),
+    full("troubles", Foreground, Ignored(Group::Troubles)),
+    full("checked", Background, Cargo("build-checked -q")),
+    full("readme", Foreground, Call(first_command::check)).after(&["release"]),
+    full("instructions", Foreground, Call(instructions::check)),
+    full("damage", Foreground, Release("rondo-faults", "damage --faults 500 --engine both --seed FROM"))
         .after(&["checked"]),
-    step(
+    full(
         "power-cuts",
         Foreground,
         Release("rondo-faults", "power-cuts --cuts 5 --engine both --seed FROM --rondo target/debug/rondo"),
     )
     .after(&["build", "checked"]),
-    step("faults-planted", Foreground, Release("rondo-faults", "planted")).after(&["checked"]),
-    step("seeds", Background, Release("rondo-simulator", "run --seeds SEEDS --from FROM")).after(&["checked"]),
-    step("objective", Background, Release("rondo-simulator", "objective --quick")).after(&["checked"]),
-    step("planted", Background, Release("rondo-simulator", "planted")).after(&["checked"]),
+    full("faults-planted", Foreground, Release("rondo-faults", "planted")).after(&["checked"]),
+    full("seeds", Background, Release("rondo-simulator", "run --seeds SEEDS --from FROM")).after(&["checked"]),
+    full("objective", Background, Release("rondo-simulator", "objective --quick")).after(&["checked"]),
+    full("gossip", Background, Release("rondo-simulator", "gossip")).after(&["checked"]),
+    full("planted", Background, Release("rondo-simulator", "planted")).after(&["checked"]),
     // These builds come last, because they lock the directory for which the tests above would have to wait.
     step("clippy", Background, Cargo("clippy --workspace --all-targets -q -- -D warnings")),
     step("python-clippy", Background, Call(python_module::check)),
@@ -105,6 +130,6 @@ pub const STEPS: &[Step] = &[
             "package -q --allow-dirty --no-verify -p rondo-checksum -p rondo-prefetch -p rondo-protocol -p rondo-client",
         ),
     ),
-    step("rocksdb-build", Background, rocksdb_tests!("--no-run -q")),
-    step("rocksdb", Foreground, rocksdb_tests!("catalogue::")),
+    full("rocksdb-build", Background, rocksdb_tests!("--no-run -q")),
+    full("rocksdb", Foreground, rocksdb_tests!("catalogue::")),
 ];
