@@ -5,12 +5,15 @@
 //!
 //! This module does no I/O: the caller provides what the nodes have reported.
 
+mod clocks;
+
 use std::time::Duration;
 
-use rondo_protocol::limits::{CLOCK_SKEW_MAX, DISK_SLOW_LAG};
+use rondo_protocol::limits::DISK_SLOW_LAG;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::trouble::Trouble;
 use rondo_protocol::verdict::{MemberReport, Verdict};
+use rondo_protocol::wire::ClockReport;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of node names listed in the summary. A longer list is shortened to its first name and a count.
@@ -36,6 +39,8 @@ pub(crate) struct Member<'a> {
     pub(crate) id: NodeId,
     pub(crate) name: &'a str,
     pub(crate) report: Option<MemberReport>,
+    /// `None` if the member has not reported on its clock.
+    pub(crate) clock: Option<ClockReport>,
 }
 
 /// The information about the hash ring that goes into the cluster's health summary.
@@ -61,10 +66,23 @@ impl Summary {
             let more = if 1 < partitions.len() { ", and links between other nodes are down too" } else { "" };
             format!("{} cannot reach {}{more}", names(&[*from]).list(), names(to).list())
         });
-        let facts = Facts { absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
+        let facts = Facts { members, absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
         let lost = troubles.remove(&Trouble::DataLost);
         let mut said = Vec::from_iter(lost.map(|ids| describe(Trouble::DataLost, &names(&ids), &facts)));
-        let refusing = troubles.remove(&Trouble::NoQuorum);
+        let apart = troubles.get(&Trouble::ClockApart).cloned().unwrap_or_default();
+        // A clock that is behind also finds its own timestamps in the future. That is one problem.
+        troubles.entry(Trouble::ClockAhead).or_default().retain(|id| !apart.contains(id));
+        troubles.retain(|_, ids| !ids.is_empty());
+        let mut refusing = troubles.remove(&Trouble::NoQuorum);
+        // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
+        if ring.vnodes_below_quorum == 0 && refusing.is_some() {
+            let wrong = troubles.remove(&Trouble::ClockApart);
+            let cause = wrong.map(|ids| describe(Trouble::ClockApart, &names(&ids), &facts));
+            if let Some(cause) = cause.or_else(|| clocks::spread(members)) {
+                said.push(cause);
+                refusing = None;
+            }
+        }
         if 0 < ring.vnodes_below_quorum || refusing.is_some() {
             let what = match ring.vnodes_below_quorum {
                 0 => format!("Some keys have no quorum at {}", names(&refusing.unwrap_or_default()).list()),
@@ -75,6 +93,12 @@ impl Summary {
             // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
             troubles.remove(&Trouble::OutOfReach);
         }
+        // Versions in the future keep the other replicas from catching up, so they are named first.
+        let mut troubles = Vec::from_iter(troubles);
+        troubles.sort_by_key(|(trouble, _)| match *trouble == Trouble::FutureVersions {
+            true => (Trouble::Behind, 0),
+            false => (*trouble, 1),
+        });
         for (trouble, ids) in troubles {
             if Trouble::OutOfReach < trouble {
                 said.extend(partition.take().map(describe_partition));
@@ -96,6 +120,7 @@ impl Summary {
 
 /// The cluster-wide context for describing a health problem.
 struct Facts<'a> {
+    members: &'a [Member<'a>],
     absent: &'a Names<'a>,
     /// The estimated time until every member is in sync with the other replicas of its keys; zero if unknown.
     time_left: Duration,
@@ -140,7 +165,9 @@ fn describe_partition(partition: String) -> (String, String) {
 
 /// Returns a message about the health problem `trouble`, and its remedy. `names` lists the affected members.
 fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, String) {
-    let Facts { absent, time_left, keeps_quorum } = *facts;
+    let Facts { members, absent, time_left, keeps_quorum } = *facts;
+    let affected = members.iter().filter(|member| names.0.contains(&member.name));
+    let clock_reports: Vec<ClockReport> = affected.filter_map(|member| member.clock).collect();
     let list = names.list();
     let (text, remedy) = match trouble {
         Trouble::ShardSilent => (
@@ -176,18 +203,13 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             format!("The disk of {list} is full and accepts only deletes."),
             "Delete data, or enlarge the disk; no restart is needed.".into(),
         ),
-        Trouble::ClockApart => (
-            format!(
-                "The clock of {list} differs from the other nodes by more than {CLOCK_SKEW_MAX:?}, and writes \
-                 are refused there."
-            ),
-            "Repair the time synchronisation (NTP) there.".into(),
-        ),
-        Trouble::ClockAhead => (
-            format!("The clock of {list} was ahead and has been set back: writes are refused there until the clock \
-                 reaches its earlier time again."),
-            "Wait for as long as the clock was ahead; other nodes accept writes meanwhile. Set a clock back slowly \
-             (chrony and ntpd do) to avoid this."
+        Trouble::ClockApart => clocks::apart(names, &clock_reports),
+        Trouble::ClockAhead => clocks::ahead(names, &clock_reports),
+        Trouble::FutureVersions => (
+            format!("A clock that was ahead has left versions from the future on {list}: their keys refuse writes, and \
+                 replicas that lack them do not get in sync."),
+            "Wait until that time has come. If only one node has them, start it with an empty data directory instead, \
+             which discards those writes and any that reached no other replica."
                 .into(),
         ),
         Trouble::StoreDown => (
@@ -291,7 +313,12 @@ mod tests {
         let names = ["n1", "n2", "n3", "n4", "n5", "n6"];
         let member = |(name, (troubles, sync)): (&'static str, (&[Trouble], SyncState))| {
             let report = MemberReport { troubles: troubles.iter().copied().collect(), sync, unreachable: Vec::new() };
-            Member { id: NodeId::of_name(name), name, report: (troubles != [Trouble::OutOfReach]).then_some(report) }
+            Member {
+                id: NodeId::of_name(name),
+                name,
+                report: (troubles != [Trouble::OutOfReach]).then_some(report),
+                clock: None,
+            }
         };
         let nodes: Vec<Member<'_>> = names.into_iter().zip(nodes).map(member).collect();
         let keyless = nodes.get(3).map(|node| node.name).into_iter().filter(|_| nodes.len() == 4).collect();
@@ -330,8 +357,8 @@ mod tests {
         check_one(ClockApart, clock, "Repair the time synchronisation");
         check_one(
             ClockAhead,
-            "The clock of n2 was ahead and has been set back: writes are refused there until the clock reaches its \
-             earlier time again.",
+            "A clock was ahead and has left timestamps in the future on n2: writes are refused there until the clock \
+             reaches its earlier time again.",
             "Wait for",
         );
         check_one(
@@ -384,11 +411,66 @@ mod tests {
         check([(WELL, IN_SYNC), away, stopping], 0, "n2 is unreachable. There is 1 other problem.", "Start n2");
     }
 
+    /// Returns the sentence and the remedy for three members with these troubles and clocks.
+    fn of_clocks(nodes: [(&[Trouble], ClockReport); 3]) -> String {
+        let member = |(name, (troubles, clock)): (&'static str, (&[Trouble], ClockReport))| {
+            let report = MemberReport { troubles: troubles.iter().copied().collect(), ..MemberReport::default() };
+            Member { id: NodeId::of_name(name), name, report: Some(report), clock: Some(clock) }
+        };
+        let members: Vec<Member<'_>> = ["n1", "n2", "n3"].into_iter().zip(nodes).map(member).collect();
+        let summary = Summary::of(&members, RingFacts::default());
+        format!("{} {}", summary.text, summary.remedy.unwrap_or_default())
+    }
+
+    #[test]
+    fn a_wrong_clock_is_named_as_the_cause_of_a_missing_quorum() {
+        use Trouble::*;
+        let off = |ahead_millis| ClockReport { ahead_millis, ..ClockReport::default() };
+        for (millis, how) in
+            [(-4000, "4.0 s behind"), (7_200_000, "2 hours ahead of"), (i32::MIN, "more than 24 days behind")]
+        {
+            let said = of_clocks([(&[ClockApart, ClockAhead, NoQuorum], off(millis)), (WELL, off(0)), (WELL, off(0))]);
+            let expected = format!("The clock of n1 is {how} the other nodes, and writes are refused there. Repair");
+            assert!(said.starts_with(&expected), "{said}");
+        }
+        let said = of_clocks([(&[NoQuorum], off(-300)), (WELL, off(0)), (&[NoQuorum], off(300))]);
+        assert!(
+            said.starts_with("The clock of n3 is 0.6 s ahead of n1, so some keys have no quorum. Repair"),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn each_kind_of_time_in_the_future_is_named_with_its_end_and_its_remedy() {
+        for ([used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds], end, remedy) in [
+            ([7100, 0, 0], "refused there for 118 minutes", "rewind-clock = true"),
+            ([0, 31_536_000, 0], "the last sweep 365 days into the future", "correct the sweep"),
+            ([0, 20_000, 10_800], "for at least 3 hours", "rondo export"),
+        ] {
+            let clock = ClockReport { ahead_millis: 0, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds };
+            let said = of_clocks([(&[Trouble::ClockAhead], clock); 3]);
+            assert!(said.contains("on n1, n2 and n3") && said.contains(end) && said.contains(remedy), "{said}");
+        }
+    }
+
+    #[test]
+    fn versions_from_the_future_are_named_before_the_replicas_that_wait_for_them() {
+        let behind = (WELL, SyncState { comparisons_left: 1, ..IN_SYNC });
+        let text = "A clock that was ahead has left versions from the future on n1: their keys refuse writes, and \
+                    replicas that lack them do not get in sync. There is 1 other problem.";
+        check([(&[Trouble::FutureVersions], IN_SYNC), behind, behind], 0, text, "Wait until that time");
+    }
+
     #[test]
     fn members_that_cannot_reach_each_other_are_named() {
         let member = |name, unreachable: &[&str]| {
             let unreachable = unreachable.iter().map(|name| NodeId::of_name(name)).collect();
-            Member { id: NodeId::of_name(name), name, report: Some(MemberReport { unreachable, ..Default::default() }) }
+            Member {
+                id: NodeId::of_name(name),
+                name,
+                report: Some(MemberReport { unreachable, ..Default::default() }),
+                clock: None,
+            }
         };
         let members = [member("n1", &["n2"]), member("n2", &[]), member("n3", &[])];
         let summary = Summary::of(&members, RingFacts::default());

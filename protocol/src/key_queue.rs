@@ -42,7 +42,7 @@ pub(crate) fn begin_knowing(
     match (cx.state.loading.get(&token).copied(), known) {
         (Some(load), _) => enqueue(load, ticket, operations, cx),
         (None, Some(mut found)) => apply(ticket, Some(&mut found), operations, cx),
-        (None, None) if needs_load => {
+        (None, None) if needs_load || cx.state.clock.is_rewound() => {
             let key = key.clone();
             let load =
                 operations.insert(Operation::KeyLoad(KeyLoad { token, first: ticket, others: Vec::new() }), None);

@@ -567,6 +567,12 @@ pub const CLOCK_HEARD_WITHIN: Duration = Duration::from_secs(10);
 /// The time window for estimating a peer's clock offset. The estimate uses the least delayed message in the window. The
 /// window is long enough to include a message that had no queueing delay.
 pub const CLOCK_WINDOW: Duration = Duration::from_millis(500);
+/// How far a time may be ahead of other nodes' clocks and still be stored. Two wall clocks may differ by
+/// [`CLOCK_SKEW_MAX`], and a timestamp may lead its wall clock by as much.
+pub const CLOCK_LEAD_MAX: Duration = CLOCK_SKEW_MAX.saturating_mul(2);
+/// A sweep or a clock bound that is further in the future than this comes from a wrong clock, and may be taken back.
+/// The bound of a slow disk leads by less, and a shorter wait is not worth a new epoch or actor.
+pub const CLOCK_REWIND_MIN: Duration = Duration::from_secs(5);
 /// Maximum number of peers whose clocks are compared with this node's: enough for large clusters.
 pub const CLOCK_PEERS_MAX: usize = 1024;
 /// Maximum size of the payload that a ping asks to have echoed, in bytes.

@@ -133,6 +133,12 @@ pub enum Planted {
     HintsHoldUpNoSweep,
     /// Planted bug: a sweep gets its time from the wall clock of the node that proposes it.
     SweepTrustsOneClock,
+    /// Planted bug: a shard logs clock bounds by a wall clock that is far ahead of all its peers.
+    ClockStepIsBelieved,
+    /// Planted bug: a shard's clock stays at the time of a sweep that has been retracted.
+    RetractedSweepBinds,
+    /// Planted bug: a shard whose clock was rewound overwrites keys without loading them.
+    RewoundClockWritesBlindly,
     /// Planted bug: repair keeps deleted objects that a data loss has resurrected on one replica, although the other
     /// replicas have purged them.
     DoubtIgnored,

@@ -43,6 +43,7 @@ use crate::watch::feed::feeds::Feeds;
 use crate::watch::feed::serve as feed;
 use crate::watch::serve as watch;
 use crate::watch::watches::Watches;
+use crate::wire::ClockReport;
 use crate::wire::peer::{PeerMessage, Stamp};
 use crate::{coordinator, repair, replica};
 
@@ -58,7 +59,7 @@ pub struct ShardCore {
 impl ShardCore {
     pub fn new(boot: Boot) -> ShardCore {
         let mut clock = ShardClock::new(boot.actor, boot.hlc_bound);
-        clock.pass(boot.view.sweeps.latest.time);
+        clock.follow_sweep(boot.view.sweeps.latest.time);
         let state = CoreState {
             repair: RepairState::new(&boot),
             feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
@@ -86,9 +87,19 @@ impl ShardCore {
         ShardCore { operations: InFlight::new(boot.salt), state }
     }
 
+    /// Lets the shard write although the bound in its log is far in the future. Must precede the first event. Returns
+    /// false if there is no need.
+    pub fn rewind_clock(&mut self, now: Now) -> bool {
+        self.state.clock.rewind(now)
+    }
+
     /// Handles one event and appends the resulting effects to `effects`. Never blocks, and never panics on input from
     /// clients or peers.
     pub fn handle(&mut self, now: Now, event: Event, effects: &mut Effects) {
+        if let Event::Message { from, stamp, .. } = &event {
+            self.on_clock(now, *from, *stamp);
+        }
+        let now = self.state.clock_skew.credible(now);
         let cx = &mut Context { now, state: &mut self.state, effects };
         let operations = &mut self.operations;
         match event {
@@ -135,7 +146,7 @@ impl ShardCore {
                 wake::epoch_ends(operations, cx);
                 cx.state.clock_skew.keep(|node| view.ring.node(node).is_some());
                 let before = cx.state.members.adopt(view);
-                cx.state.clock.pass(cx.state.members.view().sweeps.latest.time);
+                cx.state.clock.follow_sweep(cx.state.members.view().sweeps.latest.time);
                 wake::view_changed(operations, cx);
                 cx.state.flow.unpark();
                 repair::view_changed(&before, operations, cx);
@@ -150,6 +161,7 @@ impl ShardCore {
 
     /// Handles a client's request directly, without wrapping it in an [`Event`].
     pub fn request(&mut self, now: Now, request: ClientRequest, effects: &mut Effects) {
+        let now = self.state.clock_skew.credible(now);
         let cx = &mut Context { now, state: &mut self.state, effects };
         coordinator::request(request, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
@@ -165,6 +177,8 @@ impl ShardCore {
         known: Option<LoadResult>,
         effects: &mut Effects,
     ) {
+        self.on_clock(now, from.0, from.1);
+        let now = self.state.clock_skew.credible(now);
         let cx = &mut Context { now, state: &mut self.state, effects };
         on_message(from, message, known, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
@@ -207,6 +221,7 @@ impl ShardCore {
     }
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
+        let now = self.state.clock_skew.credible(now);
         let cx = &mut Context { now, state: &mut self.state, effects };
         for index in 0..self.operations.places() {
             if let Some(ticket) = self.operations.take_due(index, now.instant) {
@@ -263,7 +278,7 @@ impl ShardCore {
 
     /// A time that is not before any object that this shard has logged.
     pub fn latest_time(&self) -> Hlc {
-        self.state.clock.last()
+        self.state.clock.latest()
     }
 
     /// The keys that clients request most often.
@@ -330,6 +345,13 @@ impl ShardCore {
     pub fn clock_ahead_millis(&self, now: Now) -> i32 {
         let ahead = self.state.clock_skew.ahead_millis(now);
         i32::try_from(ahead).unwrap_or(if ahead < 0 { i32::MIN } else { i32::MAX })
+    }
+
+    /// The facts that explain a trouble with this shard's clock.
+    pub fn clock_report(&self, now: Now) -> ClockReport {
+        let used_ahead_seconds = now.wall.seconds_until(self.state.clock.last());
+        let of_node = ClockReport::new(self.clock_ahead_millis(now), self.view().sweeps, now.wall);
+        ClockReport { used_ahead_seconds, ..of_node }
     }
 
     /// The latest time that the wall clocks of most nodes have reached, or `None` if no peer was heard recently. No
@@ -418,7 +440,6 @@ fn on_message(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    cx.state.clock_skew.on_clock(from.node, stamp.wall, cx.now);
     if is_valid(from, &message, cx) {
         cx.state.late.on_received(from, &message, cx.now.instant);
         cx.state.flow.windows.on_received(from, &message, cx.now.instant);

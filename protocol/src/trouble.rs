@@ -53,6 +53,8 @@ numbered! {
         ClusterKeyApart = 21,
         /// Compaction does not decompress the values of a keyspace whose compression is off, for lack of disk space.
         RewritePaused = 22,
+        /// The node stores versions with timestamps far in the future. Other replicas refuse them, and so do writes.
+        FutureVersions = 23,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -81,6 +83,7 @@ impl Trouble {
             Trouble::CertificateExpired => "certificate-expired",
             Trouble::ClusterKeyApart => "cluster-key-apart",
             Trouble::RewritePaused => "rewrite-paused",
+            Trouble::FutureVersions => "future-versions",
             Trouble::Unknown => "unknown",
         }
     }
@@ -102,6 +105,7 @@ impl Trouble {
             | Trouble::NoQuorum
             | Trouble::DiskSlow
             | Trouble::DataLost
+            | Trouble::FutureVersions
             | Trouble::Unknown => true,
             Trouble::Behind
             | Trouble::ScriptsStuck

@@ -16,3 +16,4 @@ mod space_needs;
 mod support;
 mod troubles;
 mod wire;
+mod wrong_clocks;

@@ -81,6 +81,8 @@ pub struct NodeConfig {
     pub disk_free_min_bytes: u64,
     /// Limits on the resources of a shard that repair may use.
     pub repair: RepairLimits,
+    /// True if a shard whose logged clock bound is far in the future starts at the wall clock instead.
+    pub rewinds_clock: bool,
     /// Maximum client connections per shard; further ones are refused.
     pub connections_max: usize,
     /// True if clients on other machines may connect without a login. Applies only if the cluster accepts anonymous

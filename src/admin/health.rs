@@ -5,14 +5,16 @@
 //! restart, therefore, wait until the other nodes are in sync before stopping the next one.
 
 use axum::http::StatusCode;
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::verdict::MemberReport;
-use rondo_protocol::wire::SyncState;
+use rondo_protocol::wire::{ClockReport, SyncState};
 use rondo_shards::{DiskCondition, MemberSaid, NodeStatus, PeerStatus, Phase, ShardStatus, StartStep};
 
 use super::replicas::MissingReplicas;
 use crate::behind::behind;
+use crate::jobs::unix_millis;
 use crate::limits::TICK_AGE_UNREADY;
 use crate::quorums::keyless;
 use crate::summary::{Member, RingFacts, Summary};
@@ -109,8 +111,19 @@ fn remarks(status: &NodeStatus) -> Option<String> {
 pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     let missing = MissingReplicas::of(status);
     let own = MemberReport { troubles: own_troubles(status, &missing), sync: status.sync, unreachable: Vec::new() };
-    let own = Member { id: status.node, name: &status.name, report: Some(own) };
-    let other = |peer: &'a PeerStatus| Member { id: peer.node, name: &peer.name, report: peer_report(peer, &missing) };
+    let wall = Hlc::from_millis(unix_millis().saturating_add_signed(-i64::from(status.clock_ahead_millis)));
+    let clock = |ahead_millis| ClockReport::new(ahead_millis, status.view.sweeps, wall);
+    let own = Member {
+        id: status.node,
+        name: &status.name,
+        report: Some(own),
+        clock: Some(clock(status.clock_ahead_millis)),
+    };
+    let other = |peer: &'a PeerStatus| {
+        let report = peer_report(peer, &missing);
+        let said = report.as_ref().and(peer.said.as_ref());
+        Member { id: peer.node, name: &peer.name, clock: said.map(|said| clock(said.clock_ahead_millis)), report }
+    };
     let members: Vec<Member<'_>> = std::iter::once(own).chain(status.peers.iter().map(other)).collect();
     let ring = RingFacts { keyless: keyless(&status.view.ring), vnodes_below_quorum: missing.vnodes_below_quorum };
     let mut summary = Summary::of(&members, ring);
@@ -133,6 +146,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::DiskFull
         | Trouble::StoreDown
         | Trouble::NoQuorum
+        | Trouble::FutureVersions
         | Trouble::OutOfReach => true,
         Trouble::ClockApart
         | Trouble::ClockAhead

@@ -52,6 +52,7 @@ pub(crate) struct Keys {
     pub(crate) fill_mib_per_second: i64,
     pub(crate) hint_mib: i64,
     pub(crate) sweep_interval_seconds: i64,
+    pub(crate) rewind_clock: bool,
     pub(crate) connections_max: i64,
     pub(crate) unready_seconds: i64,
     pub(crate) drain_seconds: i64,
@@ -116,6 +117,7 @@ impl Default for Keys {
             fill_mib_per_second: 0,
             hint_mib: (HINT_BYTES_SHARD_MAX >> 20) as i64,
             sweep_interval_seconds: SWEEP_INTERVAL.as_secs() as i64,
+            rewind_clock: false,
             connections_max: 10_000,
             // Enough for a load balancer that probes once a second and acts on the first failure.
             unready_seconds: 2,

@@ -117,6 +117,7 @@ pub(crate) fn resolve(
             hint_bytes_max: mib(keys.hint_mib) as u64,
             sweep_interval: Duration::from_secs(keys.sweep_interval_seconds as u64),
         },
+        rewinds_clock: keys.rewind_clock,
         connections_max: keys.connections_max as usize,
         is_open: keys.insecure_no_auth,
         anonymous_clients: Arc::default(),

@@ -3,10 +3,12 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::{Duration, Instant, SystemTime};
 
+use rondo_protocol::causality::Hlc;
+use rondo_storage::{Keyring, Manifest, StdDisk, run_ready};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::started;
+use super::{configure, started};
 use crate::support::http::Http;
 use crate::support::{SOON, TestCluster, eventually, http_get, metric};
 
@@ -17,6 +19,28 @@ fn a_sweep_follows_a_delete_after_the_interval() {
     cluster.put("key", "value");
     assert!(cluster.rondo(&["delete", "key"]).status.success());
     assert!(eventually(|| 1.0 <= metric(cluster.nodes()[0].admin, "rondo_swept_total")));
+}
+
+/// Settings: `rewind-clock`
+#[test]
+fn a_node_with_a_clock_bound_in_the_future_names_the_setting_with_which_it_writes() {
+    let mut cluster = started(1, "unready-seconds = 0\n");
+    cluster.put("city", "Aachen");
+    cluster.node(0).stop();
+    let directory = cluster.directory.path().join("n0/layout-0001/shard-000");
+    let disk = StdDisk::open(directory, &Keyring::PLAIN).expect("the shard has a directory");
+    let manifest = run_ready(Manifest::read(&disk)).expect("it is intact").expect("it exists");
+    let tomorrow = SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970") + Duration::from_secs(86_400);
+    run_ready(Manifest { hlc_bound: Hlc::from_unix(tomorrow).0, ..manifest }.write(&disk)).expect("written");
+    cluster.node(0).launch();
+    let status = || String::from_utf8_lossy(&cluster.rondo(&["status"]).stdout).replace('\n', " ");
+    assert!(eventually(|| status().contains("rewind-clock")), "{}", status());
+    assert!(status().contains("24 hours"), "{}", status());
+
+    cluster.node(0).stop();
+    configure(&mut cluster, 0, "rewind-clock = true\n");
+    cluster.node(0).restart();
+    cluster.put("city", "Bonn");
 }
 
 /// Settings: `scrub-interval-hours`, `scrub-share-percent`

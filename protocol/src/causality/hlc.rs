@@ -59,6 +59,11 @@ impl Hlc {
         self.0 >> FRACTION_BITS
     }
 
+    /// The whole seconds from this time until `later`; 0 if that is earlier.
+    pub(crate) fn seconds_until(self, later: Hlc) -> u64 {
+        later.millis().saturating_sub(self.millis()) / 1000
+    }
+
     /// Subtracts the duration `earlier`, saturating at zero.
     pub fn minus(self, earlier: Duration) -> Hlc {
         Hlc(self.0.saturating_sub(Hlc::from_millis(earlier.as_millis() as u64).0))
@@ -86,6 +91,8 @@ pub enum ClockError {
 pub struct HybridClock {
     /// The latest timestamp that this clock has issued or observed.
     last: Hlc,
+    /// The clock issues only later timestamps. Unlike `last`, it can decrease.
+    floor: Hlc,
     bound: Hlc,
     /// Extra time by which each new upper bound of the clock is set further ahead. On a slow disk, it keeps the bound
     /// from being outdated by the time it is durable.
@@ -97,7 +104,7 @@ impl HybridClock {
     /// restart is later than it.
     pub fn new(bound: Hlc) -> HybridClock {
         let last = if is_planted(Planted::HlcBackwards) { Hlc::default() } else { bound };
-        HybridClock { last, bound, lead: Duration::ZERO }
+        HybridClock { last, floor: Hlc::default(), bound, lead: Duration::ZERO }
     }
 
     /// Issues a new timestamp. It is later than all timestamps issued or observed so far, and not earlier than the wall
@@ -110,7 +117,7 @@ impl HybridClock {
         check_skew(now, next)?;
         // `next == self.last` means that the clock has saturated at the largest timestamp. Fail then too, because no
         // timestamp may be issued twice.
-        if next > self.bound || next == self.last {
+        if next > self.bound || next == self.last.max(self.floor) {
             return Err(ClockError::BoundReached);
         }
         self.last = next;
@@ -134,6 +141,16 @@ impl HybridClock {
     /// `seen` is too far ahead, the clock issues no timestamps until the wall clock has caught up.
     pub fn pass(&mut self, seen: Hlc) {
         self.last = self.last.max(seen);
+    }
+
+    /// Makes the clock issue only timestamps later than `floor`, in place of the previous floor.
+    pub fn set_floor(&mut self, floor: Hlc) {
+        self.floor = if is_planted(Planted::RetractedSweepBinds) { self.floor.max(floor) } else { floor };
+    }
+
+    /// Sets the clock back to `time`. It may then repeat timestamps, so the caller must change its actor.
+    pub(crate) fn rewind(&mut self, time: Hlc) {
+        self.last = time;
     }
 
     /// Returns a new, higher limit for the clock's timestamps if one is due. The caller must persist it. A new limit is
@@ -179,7 +196,7 @@ impl HybridClock {
 
     fn next(&self, now: Now) -> Hlc {
         let wall = if is_planted(Planted::CoarseClock) { Hlc::from_millis(now.wall.millis()) } else { now.wall };
-        Hlc(self.last.0.saturating_add(1)).max(wall)
+        Hlc(self.last.max(self.floor).0.saturating_add(1)).max(wall)
     }
 }
 

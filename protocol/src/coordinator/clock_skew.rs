@@ -3,68 +3,126 @@
 //! Network delay makes a peer's clock always appear slightly behind, so the least delayed message of a short window
 //! gives the best estimate. If most peers differ from this node by too much, this node's clock is the wrong one. The
 //! node then creates no versions, because their wrong timestamps would decide conflicts incorrectly.
+//!
+//! A peer's clock is recorded relative to this node's *monotonic* clock. A step of this node's wall clock is therefore
+//! detected with its first reading, and so is its correction.
+//!
+//! A node with a wrong clock still stores copies for its peers, and logs clock bounds for them. A bound in the future
+//! would outlast the step, so the core never uses a time far ahead of all peers (`ClockSkew::credible`).
+
+use core::time::Duration;
 
 use crate::causality::Hlc;
-use crate::limits::{CLOCK_HEARD_WITHIN, CLOCK_PEERS_MAX, CLOCK_SKEW_MAX, CLOCK_WINDOW};
+use crate::limits::{
+    CLOCK_HEARD_WITHIN, CLOCK_LEAD_MAX, CLOCK_PEERS_MAX, CLOCK_REWIND_MIN, CLOCK_SKEW_MAX, CLOCK_WINDOW,
+};
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
+use crate::planted::{Planted, is_planted};
 
-/// The offset of one peer's clock.
+/// The estimate of one peer's clock.
 #[derive(Debug)]
 struct PeerClock {
     node: NodeId,
-    /// The largest offset of the peer's clock measured in the current time window, in milliseconds. It is positive if
-    /// the peer is ahead of this node. `offset_millis_before` is the same for the previous window.
-    offset_millis: i64,
-    offset_millis_before: i64,
+    /// The largest [`origin_micros`] of the peer's clock in the current time window. `origin_micros_before` is the same
+    /// for the previous window.
+    origin_micros: i64,
+    origin_micros_before: i64,
     window_start: Instant,
     heard: Instant,
     /// The peer's wall time in the message that arrived at `heard`.
     wall: Hlc,
 }
 
-/// The offsets of all peers' clocks.
+/// The estimates of all peers' clocks.
 #[derive(Debug, Default)]
 pub(crate) struct ClockSkew {
     peers: Vec<PeerClock>,
+    /// The last received wall time plus [`CLOCK_LEAD_MAX`]. Earlier times are credible without a look at `peers`.
+    credible_until: Hlc,
+    /// When this shard last found a version in its store that is far in the future.
+    future_version_found: Option<Instant>,
+}
+
+/// The time that a wall clock showed at the origin of the monotonic clock, if it shows `wall` at `instant`.
+fn origin_micros(wall: Hlc, instant: Instant) -> i64 {
+    // The first shift keeps the product within 64 bits. Both together remove the 16 bits of the fraction.
+    (((wall.0 >> 10) * 1000) >> 6).cast_signed() - (instant.0 / 1000).cast_signed()
 }
 
 impl PeerClock {
-    fn new(node: NodeId, wall: Hlc, offset_millis: i64, now: Instant) -> PeerClock {
-        PeerClock { node, offset_millis, offset_millis_before: offset_millis, window_start: now, heard: now, wall }
+    fn new(node: NodeId, wall: Hlc, now: Instant) -> PeerClock {
+        let origin_micros = origin_micros(wall, now);
+        PeerClock { node, origin_micros, origin_micros_before: origin_micros, window_start: now, heard: now, wall }
     }
 
-    fn on_clock(&mut self, wall: Hlc, offset_millis: i64, now: Instant) {
+    fn on_clock(&mut self, wall: Hlc, now: Instant) {
         if self.window_start + CLOCK_WINDOW * 2 < now {
-            *self = PeerClock::new(self.node, wall, offset_millis, now);
+            *self = PeerClock::new(self.node, wall, now);
         } else if self.window_start + CLOCK_WINDOW < now {
-            self.offset_millis_before = self.offset_millis;
-            self.offset_millis = offset_millis;
+            self.origin_micros_before = self.origin_micros;
+            self.origin_micros = origin_micros(wall, now);
             self.window_start = now;
         } else {
-            self.offset_millis = self.offset_millis.max(offset_millis);
+            self.origin_micros = self.origin_micros.max(origin_micros(wall, now));
         }
         self.heard = now;
         self.wall = wall;
     }
 
-    fn is_far(&self) -> bool {
-        let offset_millis = self.offset_millis.max(self.offset_millis_before);
-        u128::from(offset_millis.unsigned_abs()) > CLOCK_SKEW_MAX.as_millis()
+    /// The offset of the peer's clock. It is positive if the peer is ahead of this node.
+    fn offset_micros(&self, now: Now) -> i64 {
+        self.origin_micros.max(self.origin_micros_before) - origin_micros(now.wall, now.instant)
+    }
+
+    fn is_far(&self, now: Now) -> bool {
+        u128::from(self.offset_micros(now).unsigned_abs()) > CLOCK_SKEW_MAX.as_micros()
     }
 }
 
 impl ClockSkew {
-    /// Records the offset of `node`'s clock from the `wall` time in one of its messages.
+    /// Records the `wall` time in one of `node`'s messages.
     pub(crate) fn on_clock(&mut self, node: NodeId, wall: Hlc, now: Now) {
-        let offset_millis = wall.millis().wrapping_sub(now.wall.millis()).cast_signed();
+        self.credible_until = wall.plus(CLOCK_LEAD_MAX);
         match self.peers.binary_search_by_key(&node, |peer| peer.node) {
-            Ok(place) => self.peers[place].on_clock(wall, offset_millis, now.instant),
+            Ok(place) => self.peers[place].on_clock(wall, now.instant),
             Err(place) if self.peers.len() < CLOCK_PEERS_MAX => {
-                self.peers.insert(place, PeerClock::new(node, wall, offset_millis, now.instant));
+                self.peers.insert(place, PeerClock::new(node, wall, now.instant));
             }
             Err(_) => {} // The clocks of the other peers are enough.
         }
+    }
+
+    /// Returns `now`, with its wall time limited to [`CLOCK_LEAD_MAX`] after the latest clock of the recently heard
+    /// peers. A limited time is still far from all of them, so [`ClockSkew::is_ours_off`] holds for it.
+    #[inline]
+    pub(crate) fn credible(&self, now: Now) -> Now {
+        if now.wall <= self.credible_until || self.peers.is_empty() || is_planted(Planted::ClockStepIsBelieved) {
+            return now;
+        }
+        let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
+        let lead_micros = heard.map(|peer| -peer.offset_micros(now)).min().unwrap_or(0);
+        let lead = Duration::from_micros(u64::try_from(lead_micros).unwrap_or(0));
+        Now { wall: now.wall.minus(lead.saturating_sub(CLOCK_LEAD_MAX)), ..now }
+    }
+
+    /// True if a peer's `time` is far ahead of this node's clock, and also of the time that most clocks have reached.
+    pub(crate) fn is_in_future(&self, time: Hlc, now: Now) -> bool {
+        let is_ahead_of = |reached: Hlc| reached.plus(CLOCK_LEAD_MAX) < time;
+        is_ahead_of(now.wall) && self.majority_time(now).is_none_or(is_ahead_of)
+    }
+
+    /// Notes the `latest` timestamp of a stored object that repair offers to a peer, or that has refused a write.
+    pub(crate) fn on_stored(&mut self, latest: Hlc, now: Now) {
+        if now.wall.plus(CLOCK_REWIND_MIN) < latest && !self.is_ours_off(now) {
+            self.future_version_found = Some(now.instant);
+        }
+    }
+
+    /// True if a stored version was recently found to be far in the future. Peers keep asking for a version that they
+    /// refuse, so it is found again and again.
+    pub(crate) fn has_future_versions(&self, now: Instant) -> bool {
+        self.future_version_found.is_some_and(|found| now <= found + CLOCK_HEARD_WITHIN)
     }
 
     /// Forgets the clock offsets of nodes that are not members, so that there is at most one entry per member.
@@ -77,7 +135,7 @@ impl ClockSkew {
     /// used. That way, one wrong clock among two peers has no effect.
     pub(crate) fn ahead_millis(&self, now: Now) -> i64 {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
-        let mut offsets: Vec<i64> = heard.map(|peer| peer.offset_millis.max(peer.offset_millis_before)).collect();
+        let mut offsets: Vec<i64> = heard.map(|peer| peer.offset_micros(now) / 1000).collect();
         offsets.sort_unstable();
         let upper = offsets.len() / 2;
         let lower = upper.saturating_sub(usize::from(offsets.len().is_multiple_of(2)));
@@ -88,8 +146,7 @@ impl ClockSkew {
     /// Returns the latest time that most clocks have reached, of this node and its recently heard peers. Returns `None`
     /// if no peer was heard.
     ///
-    /// The time of a peer is the one in its last message, plus the monotonic time since. The offsets cannot serve here:
-    /// they are relative to this node's wall clock, so a step of that clock moves them all until new messages arrive.
+    /// The time of a peer is the one in its last message, plus the monotonic time since.
     pub(crate) fn majority_time(&self, now: Now) -> Option<Hlc> {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
         let mut times: Vec<Hlc> = heard.map(|peer| peer.wall.plus(now.instant - peer.heard)).collect();
@@ -105,7 +162,7 @@ impl ClockSkew {
     /// Only peers that have recently sent a message are considered.
     pub(crate) fn far_peers(&self, now: Now) -> Vec<NodeId> {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
-        heard.filter(|peer| peer.is_far()).map(|peer| peer.node).collect()
+        heard.filter(|peer| peer.is_far(now)).map(|peer| peer.node).collect()
     }
 
     /// True if this node's clock is probably wrong: it differs too much from the clocks of a majority of the recently
@@ -115,7 +172,7 @@ impl ClockSkew {
         let mut far = 0;
         for peer in self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN) {
             heard += 1;
-            far += usize::from(peer.is_far());
+            far += usize::from(peer.is_far(now));
         }
         far * 2 > heard
     }
@@ -124,7 +181,6 @@ impl ClockSkew {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use core::time::Duration;
 
     fn at(millis: u64) -> Now {
         Now { instant: Instant(0) + Duration::from_millis(millis), wall: Hlc::from_millis(1_000_000 + millis) }
@@ -161,6 +217,54 @@ mod tests {
         heard(&mut skew, 1, at(0), -i64::from(900_000));
         assert_eq!(skew.majority_time(at(100)), Some(at(100).wall), "a clock that is behind");
         assert_eq!(skew.majority_time(at(11_000)), None);
+    }
+
+    #[test]
+    fn a_step_of_the_own_clock_and_its_correction_are_detected_without_a_message() {
+        let hour = Duration::from_secs(3600);
+        let mut skew = ClockSkew::default();
+        heard(&mut skew, 1, at(0), 0);
+        heard(&mut skew, 2, at(0), 0);
+        for (wall, ahead_millis) in [(at(1).wall.plus(hour), 3_600_000), (Hlc::from_millis(1), -1_000_000)] {
+            let stepped = Now { wall, ..at(1) };
+            assert_eq!((skew.is_ours_off(stepped), skew.ahead_millis(stepped)), (true, ahead_millis));
+            assert!(skew.is_ours_off(skew.credible(stepped)) && !skew.is_ours_off(at(2)));
+        }
+    }
+
+    #[test]
+    fn a_time_is_credible_unless_it_is_far_ahead_of_all_peers() {
+        let stepped = |now: Now| Now { wall: now.wall.plus(Duration::from_secs(3600)), ..now };
+        let mut skew = ClockSkew::default();
+        assert_eq!(skew.credible(stepped(at(0))), stepped(at(0)), "no peer");
+        heard(&mut skew, 1, at(0), 0);
+        heard(&mut skew, 2, at(0), -900_000);
+        assert_eq!(skew.credible(at(5000)), at(5000), "one peer is behind");
+        assert_eq!(skew.credible(stepped(at(5000))).wall, at(5000).wall.plus(CLOCK_LEAD_MAX));
+        heard(&mut skew, 1, at(5000), 3_600_000);
+        assert_eq!(skew.credible(stepped(at(7000))), stepped(at(7000)), "a peer confirms the step");
+    }
+
+    #[test]
+    fn a_time_is_in_the_future_only_if_most_clocks_say_so() {
+        let mut skew = ClockSkew::default();
+        heard(&mut skew, 1, at(0), 60_000);
+        heard(&mut skew, 2, at(0), 0);
+        assert!(skew.is_in_future(at(60_000).wall, at(0)) && !skew.is_in_future(at(900).wall, at(0)));
+        heard(&mut skew, 2, at(0), 60_000);
+        assert!(!skew.is_in_future(at(60_000).wall, at(0)), "the own clock is behind");
+    }
+
+    #[test]
+    fn a_stored_version_in_the_future_is_reported_for_a_while_unless_the_own_clock_is_behind() {
+        let mut skew = ClockSkew::default();
+        skew.on_stored(at(2000).wall, at(0));
+        assert!(!skew.has_future_versions(at(0).instant));
+        skew.on_stored(at(60_000).wall, at(0));
+        assert!(skew.has_future_versions(at(9000).instant) && !skew.has_future_versions(at(11_000).instant));
+        heard(&mut skew, 1, at(11_000), 60_000);
+        skew.on_stored(at(60_000).wall, at(11_000));
+        assert!(!skew.has_future_versions(at(11_000).instant));
     }
 
     #[test]

@@ -49,6 +49,9 @@ pub(crate) fn start(
     if !operations.has_room_for_write(request.payload_bytes()) {
         return cx.refuse(requester, Refusal::Busy);
     }
+    if plan.options.is_ttl_absolute && cx.state.clock_skew.is_ours_off(cx.now) {
+        return cx.refuse(requester, Refusal::ClockSkew);
+    }
     *request.options_mut() = plan.lifetime.for_peer(plan.options, cx.now.wall);
     let (deadline, target) = (plan.deadline, cx.state.members.view().me);
     let forward = Forward { origin, request, plan, tried: ReplicaSet::NONE, target, begun: cx.now.instant };

@@ -140,7 +140,7 @@ impl ShardCore {
         state.members.place(key).is_some_and(is_it)
     }
 
-    /// Records a peer's wall clock for skew detection, from a message that bypasses [`ShardCore::handle`].
+    /// Records a peer's wall clock for skew detection. Call it for a message that bypasses [`ShardCore::handle`].
     #[inline]
     pub fn on_clock(&mut self, now: Now, from: PeerShard, stamp: Stamp) {
         self.state_mut().clock_skew.on_clock(from.node, stamp.wall, now);

@@ -11,11 +11,16 @@
 //!    well as its own.
 //! 2. The next bound is logged as soon as the previous one is durable. Writes can then be sent to the other replicas
 //!    without waiting for this disk. The first fast sync restores the normal behaviour.
+//!
+//! A bound that a wrong wall clock has put far into the future stays in the log. An operator can let the clock start
+//! before it (`ShardClock::rewind`).
 
 use core::time::Duration;
 
 use crate::causality::{ActorId, ClockError, Dot, Hlc, HybridClock, Incarnation};
-use crate::limits::{DISK_SLOW_FOR, DISK_SLOW_LAG, HLC_BOUND_AHEAD, HLC_BOUND_LATE_AFTER, HLC_BOUND_LEAD_MAX};
+use crate::limits::{
+    CLOCK_REWIND_MIN, DISK_SLOW_FOR, DISK_SLOW_LAG, HLC_BOUND_AHEAD, HLC_BOUND_LATE_AFTER, HLC_BOUND_LEAD_MAX,
+};
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
@@ -30,6 +35,8 @@ pub(crate) struct ShardClock {
     /// hints may have been its only copies of writes that it made under this ID.
     has_handed_over: bool,
     clock: HybridClock,
+    /// The time from which the clock was rewound, or 0. Stored objects may have timestamps up to it.
+    rewound_from: Hlc,
     /// The highest upper bound of the hybrid clock that has been appended to the log, whether or not it is durable yet.
     bound_appended: Hlc,
     /// A sample for measuring the disk's sync delay. Holds a timestamp limit of the clock that is logged but not
@@ -56,6 +63,7 @@ impl ShardClock {
             is_renamed: false,
             has_handed_over: false,
             clock: HybridClock::new(bound),
+            rewound_from: Hlc::default(),
             bound_appended: bound,
             timed: None,
             lag: Duration::ZERO,
@@ -63,6 +71,32 @@ impl ShardClock {
             waiting: Vec::new(),
             given: 0,
         }
+    }
+
+    /// Sets the clock back to the wall clock, if it is far ahead. Must precede the first operation. Returns true if it
+    /// has done so.
+    ///
+    /// The clock normally starts at its bound, for two guarantees. These hold in another way after a rewind:
+    ///
+    /// 1. No dot is issued twice, and the dots of an actor ascend: the shard takes a new actor.
+    /// 2. A write is later than the stored object of its key: each write loads that object while
+    ///    [`ShardClock::is_rewound`] holds, and is refused if the object is in the future.
+    ///
+    /// The bound in the log stays, so it still covers all timestamps, and the next start faces the same choice.
+    pub(crate) fn rewind(&mut self, now: Now) -> bool {
+        let is_far_ahead = now.wall.plus(CLOCK_REWIND_MIN) < self.clock.last();
+        if is_far_ahead {
+            self.rewound_from = self.latest();
+            self.clock.rewind(now.wall);
+            self.renew_actor(now);
+        }
+        is_far_ahead
+    }
+
+    /// True if stored objects may be later than the next dot.
+    #[inline]
+    pub(crate) fn is_rewound(&self) -> bool {
+        self.clock.last() < self.rewound_from && !is_planted(Planted::RewoundClockWritesBlindly)
     }
 
     pub(crate) fn actor(&self) -> ActorId {
@@ -126,7 +160,12 @@ impl ShardClock {
         self.bound_appended
     }
 
-    /// The latest time that the clock has issued or observed.
+    /// The latest time that the clock has issued or observed, also before a rewind.
+    pub(crate) fn latest(&self) -> Hlc {
+        self.clock.last().max(self.rewound_from)
+    }
+
+    /// The time after which the clock continues, unless a sweep is later.
     pub(crate) fn last(&self) -> Hlc {
         self.clock.last()
     }
@@ -145,6 +184,12 @@ impl ShardClock {
     /// Advances the clock so that future dots are later than `seen`, without checking for clock skew.
     pub(crate) fn pass(&mut self, seen: Hlc) {
         self.clock.pass(seen);
+    }
+
+    /// Makes future dots later than `time`, that of the latest sweep. It does not enter the bound in the log, because
+    /// the sweep may be retracted.
+    pub(crate) fn follow_sweep(&mut self, time: Hlc) {
+        self.clock.set_floor(time);
     }
 
     /// Returns a new, higher limit for the clock's timestamps if one is needed. The caller must append it to the log.
@@ -222,6 +267,31 @@ mod tests {
             clock.raise_bound(bound, Instant(0));
             assert!(clock.next_dot(at(1000)).is_ok());
         }
+    }
+
+    #[test]
+    fn a_sweep_in_the_future_leaves_no_trace_once_it_is_retracted() {
+        let mut clock = ShardClock::new(ActorId::default(), Hlc::default());
+        clock.follow_sweep(Hlc::from_millis(9_000_000));
+        assert_eq!(clock.next_dot(at(1000)), Err(ClockError::TooFarAhead));
+        let bound = clock.take_bound_to_append(at(1000)).expect("a copy is stored");
+        assert!(bound <= Hlc::from_millis(1500), "{bound:?}");
+        clock.raise_bound(bound, Instant(0));
+        clock.follow_sweep(Hlc::from_millis(1100));
+        assert_eq!(clock.next_dot(at(1000)).map(|dot| dot.hlc), Ok(Hlc(Hlc::from_millis(1100).0 + 1)));
+    }
+
+    #[test]
+    fn a_rewound_clock_has_a_new_actor_and_keeps_its_bound_and_the_sweep() {
+        let bound = Hlc::from_millis(60_000);
+        let mut clock = ShardClock::new(ActorId::default(), bound);
+        assert!(!clock.rewind(at(57_000)) && clock.may_keep_actor(), "the bound of a slow disk");
+        clock.follow_sweep(Hlc::from_millis(2000));
+        assert!(clock.rewind(at(1000)) && !clock.may_keep_actor());
+        assert_eq!(clock.next_dot(at(1000)), Err(ClockError::TooFarAhead));
+        assert_ne!(clock.next_dot(at(3000)).expect("the sweep has passed").actor, ActorId::default());
+        assert_eq!((clock.is_rewound(), clock.latest(), clock.take_bound_to_append(at(3000))), (true, bound, None));
+        assert!(clock.next_dot(at(60_000)).is_ok() && !clock.is_rewound());
     }
 
     #[test]

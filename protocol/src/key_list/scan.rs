@@ -51,13 +51,15 @@ impl KeyScan {
     pub(super) fn take(&mut self, page: ScannedPage, cx: &Context<'_>) -> bool {
         let bits = cx.state.members.view().ring.bits();
         self.entries += page.objects.len() + page.skipped;
+        // With a wrong clock, this replica cannot tell which keys have expired. A get of each decides.
+        let has_time = !cx.state.clock_skew.is_ours_off(cx.now);
         for found in page.objects {
             let (key, wall) = (found.key, cx.now.wall);
             let is_wanted = key.keyspace() == &self.ask.keyspace[..]
                 && key.key().starts_with(&self.ask.prefix)
                 && self.ask.vnodes.binary_search(&bits.vnode(key.token())).is_ok();
             let lasts = found.purge_at == Hlc::default();
-            if !is_wanted || !lasts && found.purge_at <= wall {
+            if !is_wanted || !lasts && has_time && found.purge_at <= wall {
                 continue;
             }
             if self.ends_before(key.token()) {
@@ -65,7 +67,7 @@ impl KeyScan {
             }
             // The key is certainly live only if its deletion or expiry time is further away than the maximum clock
             // skew. Deletions are timestamped by the hybrid clock, which may be ahead of the wall clock.
-            let is_sure = lasts || wall.plus(CLOCK_SKEW_MAX) < found.purge_at;
+            let is_sure = lasts || has_time && wall.plus(CLOCK_SKEW_MAX) < found.purge_at;
             self.bytes += key.routed().len();
             self.held.keys.push(HeldKey { key, is_sure });
         }

@@ -45,6 +45,10 @@ fn admit(
         cx.state.repair.note_outside_coordinator(peer);
     }
     asker.check_epoch(cx)?;
+    // A promise for a ballot in the future would lock all other coordinators out of the key.
+    if matches!(ask, Ask::Prepare(ballot) if cx.state.clock_skew.is_in_future(ballot.dot.hlc, cx.now)) {
+        return Err(Refusal::ClockSkew);
+    }
     if !cx.state.repair.votes(group, key.token()) {
         return Err(Refusal::Unreadable);
     }

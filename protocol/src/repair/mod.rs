@@ -95,7 +95,7 @@ pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
 
 /// Adapts the repair state to a new cluster view. Replica groups whose replicas have changed are compared again.
 pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
-    if cx.state.members.view().sweeps != before.sweeps {
+    if cx.state.members.view().sweeps.latest.epoch != before.sweeps.latest.epoch {
         cx.state.stats.sweeps += 1;
         end_all(operations, cx, |_| true);
         cx.state.repair.scheduler.compare_anew(cx.now.instant);

@@ -351,6 +351,9 @@ impl StoreScan {
         if gives_nothing && !self.source_state.is_whole || cx.state.members.view().is_gone(found.purge_at) {
             return true;
         }
+        if let Some(object) = &found.object {
+            cx.state.clock_skew.on_stored(object.latest(), cx.now);
+        }
         let mark = mark_of(&found.key, found.digest);
         let token = found.key.token();
         match &mut self.task {

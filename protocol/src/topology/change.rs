@@ -90,6 +90,12 @@ pub enum TopologyChange {
         epoch: u64,
         time: Hlc,
     },
+    /// Sets the time of the latest sweep back, because it is in the future.
+    RetractSweep {
+        /// The topology epoch in which the sweep was found to be in the future.
+        epoch: u64,
+        time: Hlc,
+    },
     /// Replaces the users, their rights and the certificate authorities. Every member must have a node key afterwards,
     /// so that the links between nodes use TLS.
     SetAccess {
@@ -288,6 +294,10 @@ impl Topology {
                 }
                 topology.sweeps = self.sweeps.with(topology.epoch, *time);
             }
+            TopologyChange::RetractSweep { epoch, time } => {
+                check_plan(*epoch, self.epoch)?;
+                topology.sweeps = self.sweeps.retracted(*time).unwrap_or(self.sweeps);
+            }
             TopologyChange::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
             TopologyChange::SetBackups(schedule) => topology.backups.clone_from(schedule),
             TopologyChange::SetCompression { name, is_on } => topology.set_compression(name, *is_on)?,
@@ -297,6 +307,7 @@ impl Topology {
         topology.remove_unowned_quotas();
         debug_assert!(
             topology.sweeps == self.sweeps
+                || matches!(change, TopologyChange::RetractSweep { .. })
                 || self.next.is_none() && matches!(change, TopologyChange::Sweep { epoch, .. } if *epoch == self.epoch),
             "invariant 1 of sweeps: only a sweep of the current epoch advances the times, and not during a ring change"
         );

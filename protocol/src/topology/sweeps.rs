@@ -25,9 +25,9 @@
 //!
 //! 1. A sweep requires every member to be settled in the epoch just before it (`ShardCore::is_settled`). An absent
 //!    member therefore blocks sweeps. The keepers refuse a proposal that names another epoch.
-//! 2. `horizon.time <= swept.time <= latest.time`, and none of them decreases.
-//! 3. A shard issues only timestamps later than its latest known sweep (`ShardClock::pass`). Deletes therefore need no
-//!    synchronised clocks.
+//! 2. `horizon.time <= swept.time <= latest.time`, and none of them decreases, except as in invariant 7.
+//! 3. A shard issues only timestamps later than its latest known sweep (`ShardClock::follow_sweep`). Deletes therefore
+//!    need no synchronised clocks.
 //! 4. A tombstone counts as absent only when the horizon has reached it.
 //! 5. An old copy of a data directory resurrects nothing. A shard that has missed two sweeps marks all its data as
 //!    wounded. Repair does not copy objects with times up to `swept` from a wounded replica. The exception is a
@@ -35,6 +35,10 @@
 //! 6. The time of a sweep is one that most clocks have reached (`ShardCore::majority_time`). By invariant 3, a time in
 //!    the future would stop all writes until it has come. The proposer ensures this, and not the voters: Paxos obliges
 //!    later proposers to repeat what one voter has accepted, so voters that refuse it would block all other changes.
+//! 7. A `latest` in the future may be *retracted* to an earlier time, but not before `swept`. It keeps its epoch. The
+//!    result is a sweep that could have been proposed: all that `latest` promises is invariant 3, which holds for any
+//!    earlier time too. `swept` and `horizon` are never retracted, because a shard that still has the old ones would
+//!    drop the writes and tombstones that others then make before them.
 //!
 //! `Topology::amended` asserts the epoch in invariant 1, and `Sweeps::with` asserts invariant 2. `Put::make` and a
 //! register's `write` assert invariant 3. Repair's `on_objects` asserts its part of invariant 5.
@@ -43,7 +47,7 @@
 //! no read returns a version whose tombstone is behind the horizon, and that all tombstones are eventually purged. A
 //! violation can also lose a write. The checker `acknowledged` detects that for the deliberately injected bug
 //! `GoneAtFirstSweep` (invariant 4). Scenario tests detect the injected bugs `HintsHoldUpNoSweep` (invariant 1),
-//! `DoubtIgnored` (invariant 5) and `SweepTrustsOneClock` (invariant 6).
+//! `DoubtIgnored` (invariant 5), `SweepTrustsOneClock` (invariant 6) and `RetractedSweepBinds` (invariant 7).
 
 use crate::causality::Hlc;
 use crate::encoding::fields;
@@ -87,8 +91,27 @@ impl Sweeps {
         next
     }
 
+    /// Returns the sweeps with the latest one set back to `time`, or `None` if invariant 7 forbids that.
+    pub fn retracted(self, time: Hlc) -> Option<Sweeps> {
+        let is_allowed = (self.swept.time..self.latest.time).contains(&time);
+        is_allowed.then_some(Sweeps { latest: Sweep { time, ..self.latest }, ..self })
+    }
+
     /// The times of the three sweeps, oldest first.
     fn times(self) -> [Hlc; 3] {
         [self.horizon.time, self.swept.time, self.latest.time]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retraction_changes_only_the_latest_time_and_never_passes_the_swept_one() {
+        let before = Sweeps::default().with(2, Hlc(10)).with(3, Hlc(20));
+        let sweeps = before.with(4, Hlc(900));
+        assert_eq!(sweeps.retracted(Hlc(30)), Some(before.with(4, Hlc(30))));
+        assert_eq!([19, 900, 901].map(|time| sweeps.retracted(Hlc(time))), [None; 3]);
     }
 }

@@ -11,12 +11,13 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::{DecodeError, Opcode, TopologyReply, begin_frame};
+use crate::causality::Hlc;
 use crate::encoding::{Field, Reader, fields};
 pub use crate::limits::HELLO_BODY_BYTES_MAX;
 use crate::limits::{self, CLIENT_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use crate::node::{NodeId, ShardIndex};
 use crate::now::Instant;
-use crate::topology::BackupAge;
+use crate::topology::{BackupAge, Sweeps};
 use crate::trouble::Troubles;
 
 pub const PROTOCOL_VERSION: u8 = 4;
@@ -172,9 +173,37 @@ pub struct HelloExtras {
     /// reach those members directly.
     pub troubles_of_others: Troubles,
     pub backup: BackupAge,
+    /// `None` if the node runs version 0.3.0 or an earlier one.
+    pub clock: Option<ClockReport>,
 }
 
-fields!(HelloExtras: program, troubles_of_others, backup);
+/// The facts that explain a node's clock troubles to an operator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ClockReport {
+    /// How far the wall clock is ahead of most others; negative if it is behind. It saturates at 24 days.
+    pub ahead_millis: i32,
+    /// How far the hybrid clock of the answering shard is ahead of the wall clock.
+    pub used_ahead_seconds: u64,
+    /// How far the latest sweep is ahead of the wall clock.
+    pub sweep_ahead_seconds: u64,
+    /// How far the sweep before it is ahead. The latest one cannot be retracted for that long.
+    pub swept_ahead_seconds: u64,
+}
+
+fields!(HelloExtras: program, troubles_of_others, backup; clock);
+fields!(ClockReport: ahead_millis, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds);
+
+impl ClockReport {
+    /// The report of a node whose wall clock shows `wall`, without the facts about a shard.
+    pub fn new(ahead_millis: i32, sweeps: Sweeps, wall: Hlc) -> ClockReport {
+        ClockReport {
+            ahead_millis,
+            used_ahead_seconds: 0,
+            sweep_ahead_seconds: wall.seconds_until(sweeps.latest.time),
+            swept_ahead_seconds: wall.seconds_until(sweeps.swept.time),
+        }
+    }
+}
 
 impl ClientHello {
     pub fn encode(&self, request_id: u32, out: &mut Vec<u8>) {
@@ -236,6 +265,7 @@ impl ServerHello {
             port.append(out);
             self.troubles.append(out);
             self.extras.iter().for_each(|extras| extras.append(out));
+            self.extras.iter().flat_map(|extras| extras.clock).for_each(|clock| clock.append(out));
         }
         frame.finish(out);
     }
@@ -266,7 +296,8 @@ impl ServerHello {
             let client_port = reader.read("client port")?;
             hello.admin = address.map(|address| AdminPort { address, client_port });
             hello.troubles = reader.read("troubles")?;
-            hello.extras = reader.read("extras").ok();
+            let extras: Option<HelloExtras> = reader.read("extras").ok();
+            hello.extras = extras.map(|extras| HelloExtras { clock: reader.read("clock report").ok(), ..extras });
         }
         Ok(hello)
     }

@@ -52,6 +52,7 @@ pub(crate) struct LocalNode {
     pub(crate) first_uses: FirstUses,
     pub(crate) admin: Option<AdminPort>,
     pub(crate) connections_max: usize,
+    pub(crate) rewinds_clock: bool,
     /// The settings that can change, as they were at the start.
     pub(crate) tuning: Tuning,
     pub(crate) clock: Clock,
@@ -136,6 +137,7 @@ impl LocalNode {
             first_uses: FirstUses::default(),
             admin: config.admin_listen.map(admin),
             connections_max: connections_max(config, topology.members.len()),
+            rewinds_clock: config.rewinds_clock,
             tuning: Tuning::of(config),
             clock,
             tls,

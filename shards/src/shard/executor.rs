@@ -49,7 +49,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     let (index, local) = (reactor_parts.index, &reactor_parts.local);
     let log = ShardLog::resume(parts.disk, &open.recovered, WalLimits::default());
     let (log, housekeeper) = log.split(parts.housekeeping_disk);
-    let driver = rondo_driver::Shard::new(rondo_driver::ShardParts {
+    let mut driver = rondo_driver::Shard::new(rondo_driver::ShardParts {
         index,
         introduction: Introduction {
             cluster: local.cluster.as_str().into(),
@@ -72,6 +72,9 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
         repair: open.repair,
         now: local.clock.instant(),
     });
+    if local.rewinds_clock && driver.rewind_clock(local.clock.now()) {
+        tracing::warn!(shard = index.0, "the log has timestamps in the future; continuing at the wall clock's time");
+    }
     let reactor = Reactor::assemble(reactor_parts, driver, open.store_thread, open.maintenance);
 
     spawn_detached(tick_loop(reactor.clone()));

@@ -77,6 +77,7 @@ pub(crate) fn config(name: &str, address: SocketAddr, join: &[SocketAddr], data:
         engine: rondo_shards::Engine::default(),
         disk_free_min_bytes: 256 << 20,
         repair: Default::default(),
+        rewinds_clock: false,
         connections_max: 100,
         is_open: false,
         anonymous_clients: Arc::default(),

@@ -107,7 +107,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
 
 fn node_json(node: &TopologyNode, answer: &Answer) -> Value {
     let (direct, reason) = match answer {
-        Answer::Direct { time, version, report } => (Some((time, version, report)), None),
+        Answer::Direct { time, version, report, .. } => (Some((time, version, report)), None),
         Answer::ByGossip { reason, .. } | Answer::None { reason } => (None, Some(reason)),
     };
     json!({

@@ -8,7 +8,7 @@ use rondo_client::{Error, Login, Routing};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::Availability;
 use rondo_protocol::verdict::{MemberReport, Verdict};
-use rondo_protocol::wire::TopologyNode;
+use rondo_protocol::wire::{ClockReport, TopologyNode};
 
 use crate::quorums::{emptied, keyless};
 use crate::summary::{Member, RingFacts, Summary};
@@ -27,6 +27,7 @@ pub(super) enum Answer {
     Direct {
         time: Duration,
         version: String,
+        clock: Option<ClockReport>,
         report: MemberReport,
     },
     /// The member's status is known only from another member's gossip. A direct query failed, because the member's TLS
@@ -70,7 +71,12 @@ impl Survey {
             .unwrap_or_else(|| without(&[]));
         let members: Vec<Member<'_>> = self
             .members()
-            .map(|(node, answer)| Member { id: node.id, name: &node.name, report: answer.report().cloned() })
+            .map(|(node, answer)| Member {
+                id: node.id,
+                name: &node.name,
+                report: answer.report().cloned(),
+                clock: answer.clock(),
+            })
             .collect();
         let facts = RingFacts { keyless: keyless(ring), vnodes_below_quorum: availability.vnodes_below_quorum };
         (Summary::of(&members, facts), availability)
@@ -90,6 +96,13 @@ impl Answer {
             Answer::None { .. } => None,
         }
     }
+
+    fn clock(&self) -> Option<ClockReport> {
+        match self {
+            Answer::Direct { clock, .. } => *clock,
+            Answer::ByGossip { .. } | Answer::None { .. } => None,
+        }
+    }
 }
 
 /// Requests the status of the member `node` at its advertised address. If the member's TLS certificate does not match
@@ -104,6 +117,7 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
         Ok((own, time)) => Answer::Direct {
             time,
             version: own.extras().map_or(FIRST_VERSION, |extras| &extras.program).to_owned(),
+            clock: own.extras().and_then(|extras| extras.clock),
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),
         },
         Err(error) if node.up && is_for_another_name(&error) => {

@@ -36,7 +36,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 118] = [
+    pub const ALL: [Bug; 121] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -91,6 +91,9 @@ impl Bug {
         Bug::Protocol(ProtocolBug::GoneAtFirstSweep),
         Bug::Protocol(ProtocolBug::HintsHoldUpNoSweep),
         Bug::Protocol(ProtocolBug::SweepTrustsOneClock),
+        Bug::Protocol(ProtocolBug::ClockStepIsBelieved),
+        Bug::Protocol(ProtocolBug::RetractedSweepBinds),
+        Bug::Protocol(ProtocolBug::RewoundClockWritesBlindly),
         Bug::Protocol(ProtocolBug::DoubtIgnored),
         Bug::Protocol(ProtocolBug::StrangerAdmitted),
         Bug::Protocol(ProtocolBug::OldVersionAdmitted),

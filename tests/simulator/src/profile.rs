@@ -44,6 +44,8 @@ pub struct Profile {
     pub clock_skew: Duration,
     /// The maximum size of a wall clock jump.
     pub clock_jump: Duration,
+    /// Whether the nodes start with `rewind-clock`.
+    pub rewinds_clocks: bool,
     pub steps: StepWeights,
     /// The maximum time between two fault steps.
     pub step_gap: Duration,
@@ -112,6 +114,7 @@ impl Profile {
             rolls_back: false,
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
+            rewinds_clocks: false,
             checks_status: false,
             has_costs: false,
             has_old_peers: false,
@@ -235,6 +238,7 @@ impl Profile {
             },
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
+            rewinds_clocks: false,
             checks_status: false,
             has_costs: false,
             has_old_peers: false,

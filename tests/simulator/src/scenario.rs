@@ -164,6 +164,7 @@ impl Scenario {
             ["kept", permille] => self.profile.disk.kept = Permille(fault::number(permille)?),
             ["garbled", permille] => self.profile.disk.garbled = Permille(fault::number(permille)?),
             ["sweeps", time] => self.profile.sweep_interval = fault::time(time)?,
+            ["rewind-clock"] => self.profile.rewinds_clocks = true,
             ["clock-jump", time] => self.profile.clock_jump = fault::time(time)?,
             ["disk", quickest, slowest] => self.profile.disk.latency = (fault::time(quickest)?, fault::time(slowest)?),
             _ => return Err(format!("not a setting: {}", words.join(" "))),

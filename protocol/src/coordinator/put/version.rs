@@ -40,8 +40,11 @@ impl Put {
             Some(LoadResult::Object { object, .. }) => Some(object),
             Some(LoadResult::Lost | LoadResult::Unreadable | LoadResult::Nothing) | None => None,
         };
-        if let Some(before) = before {
-            cx.state.clock.observe(cx.now, before.latest()).map_err(|_| Refusal::ClockSkew)?;
+        if let Some(before) = before
+            && cx.state.clock.observe(cx.now, before.latest()).is_err()
+        {
+            cx.state.clock_skew.on_stored(before.latest(), cx.now);
+            return Err(Refusal::ClockSkew);
         }
         if !self.plan.is_by_replica() {
             cx.state.clock.stand_in(cx.now);

@@ -80,6 +80,9 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     if let Some(refusal) = refused {
         return give_up(ticket, refusal, operations, cx);
     }
+    if cx.state.clock_skew.is_ours_off(cx.now) {
+        return give_up(ticket, Refusal::ClockSkew, operations, cx);
+    }
     let lead = cx.state.registers.take_lead(&key).filter(|(record, _)| record.accepted.epoch == epoch);
     if let Some((record, older)) = lead {
         if is_planted(Planted::BallotTwice) && is_first {
@@ -94,9 +97,6 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         if cx.state.clock.take_next(cx.now, ballot.dot) {
             return write(ticket, ballot, (record, older), operations, cx);
         }
-    }
-    if cx.state.clock_skew.is_ours_off(cx.now) {
-        return give_up(ticket, Refusal::ClockSkew, operations, cx);
     }
     match cx.state.clock.next_dot(cx.now) {
         Ok(dot) => {
@@ -130,7 +130,8 @@ pub(super) fn write(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    if record.expires_at.is_some() && cx.state.clock_skew.is_ours_off(cx.now) {
+    // The clock may have stepped since the ballot was chosen. It decides on the old expiry and on the new one.
+    if cx.state.clock_skew.is_ours_off(cx.now) {
         return give_up(ticket, Refusal::ClockSkew, operations, cx);
     }
     let Some(mut register) = take(ticket, operations) else { return };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rondo_protocol::ShardCore;
 use rondo_protocol::cluster::Links;
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::{NodeId, ShardIndex};
@@ -44,9 +45,10 @@ impl NodeStatus {
         version: u8,
         shard: ShardIndex,
         introduction: &Introduction,
-        view: &ClusterView,
+        core: &ShardCore,
         links: &Links,
     ) -> ServerHello {
+        let view = core.view();
         ServerHello {
             version,
             node: view.me,
@@ -63,6 +65,7 @@ impl NodeStatus {
                 program: introduction.program.to_owned(),
                 troubles_of_others: self.troubles_of_others,
                 backup: self.backup_age,
+                clock: Some(core.clock_report(now)),
             }),
         }
     }

@@ -7,7 +7,7 @@ use rondo_protocol::ShardCore;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::Gossip;
 use rondo_protocol::cluster::gossip::{MemberView, Standing};
-use rondo_protocol::limits::CLOCK_SKEW_MAX;
+use rondo_protocol::limits::{CLOCK_REWIND_MIN, CLOCK_SKEW_MAX};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{Planted, is_planted};
@@ -36,6 +36,7 @@ impl Proposals {
 
     /// Returns the next topology change that is due, which is one of these:
     /// - announce this node's new data directory, TLS key or address;
+    /// - retract a sweep whose time is in the future;
     /// - switch to the new ring once all data has moved to it;
     /// - free the names of dropped keyspaces;
     /// - remove a member that has left the ring and handed over its data;
@@ -90,8 +91,16 @@ impl Proposals {
                 && is_settled(member)
                 && !topology.owners.iter().any(|owner| usize::from(*owner) == place)
         };
+        // The margin keeps a sweep in the past of the nodes whose clocks are slightly behind.
+        let sweep_time = agreed_time.map(|time| time.minus(CLOCK_SKEW_MAX));
+        let retracts = |time: &Hlc| {
+            now.wall.max(*time).plus(CLOCK_REWIND_MIN) < view.sweeps.latest.time
+                && view.sweeps.retracted(*time).is_some()
+        };
         let change = if topology.epoch != view.epoch {
             None
+        } else if let Some(time) = sweep_time.filter(retracts) {
+            Some(TopologyChange::RetractSweep { epoch: view.epoch, time })
         } else if view.may_replace_ring(|node| said(node).is_some_and(|said| said.complete == view.epoch)) {
             Some(TopologyChange::Finish { epoch: view.epoch })
         } else if !topology.dropped.is_empty() && topology.members.iter().all(is_settled) {
@@ -100,8 +109,7 @@ impl Proposals {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
             let remove = left.map(|place| TopologyChange::Remove { name: topology.members[place].name.clone() });
             let may_sweep = is_sweep_due && topology.members.iter().all(is_settled);
-            // The margin keeps the sweep in the past of the nodes whose clocks are slightly behind.
-            let time = agreed_time.filter(|_| may_sweep).map(|time| time.minus(CLOCK_SKEW_MAX));
+            let time = sweep_time.filter(|_| may_sweep);
             remove.or(time.map(|time| TopologyChange::Sweep { epoch: view.epoch, time }))
         };
         let Some(change) = change else {

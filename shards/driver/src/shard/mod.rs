@@ -226,6 +226,11 @@ impl Shard {
         shard
     }
 
+    /// See [`ShardCore::rewind_clock`].
+    pub fn rewind_clock(&mut self, now: Now) -> bool {
+        self.core.rewind_clock(now)
+    }
+
     pub fn phase(&self) -> ShardPhase {
         self.phase
     }

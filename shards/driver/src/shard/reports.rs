@@ -116,7 +116,7 @@ impl Shard {
 impl Shard {
     /// Builds the reply to a client's `HELLO`. `version` is the connection's protocol version.
     pub fn server_hello(&self, now: Now, version: u8) -> ServerHello {
-        self.status.server_hello(now, version, self.index, &self.introduction, self.view(), self.links())
+        self.status.server_hello(now, version, self.index, &self.introduction, &self.core, self.links())
     }
 
     /// Returns the cluster topology in the form that is sent to clients.

@@ -293,6 +293,9 @@ impl World {
         };
         let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
         let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], wal);
+        if self.profile.rewinds_clocks {
+            shard.driver.rewind_clock(node.now(now));
+        }
         // Half of the shards count as busy and delay their replication messages. A restart swaps the halves.
         let is_busy = !self.profile.has_costs && (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
         shard.outbox.delay.note_load(if is_busy { 100 } else { 0 });
