@@ -63,7 +63,7 @@ func (k *Keyspace) Batch(ctx context.Context, ops []Op, options ...Option) ([]Re
 	}
 	for attempt, open := 1, prepared; len(open) > 0; attempt++ {
 		var delay time.Duration
-		if open, delay = c.attemptAll(ctx, open, attempt); len(open) > 0 && !c.client.sleep(ctx, delay) {
+		if open, delay, attempt = c.attemptAll(ctx, open, attempt); len(open) > 0 && !c.client.sleep(ctx, delay) {
 			break
 		}
 	}
@@ -87,10 +87,11 @@ func (k *Keyspace) Batch(ctx context.Context, ops []Op, options ...Option) ([]Re
 	return results, first
 }
 
-// attemptAll sends each operation once. It returns those to repeat, and the longest delay that one of them needs.
-func (c *call) attemptAll(ctx context.Context, open []*operation, attempt int) ([]*operation, time.Duration) {
-	var again []*operation
-	var delay time.Duration
+// attemptAll sends each operation once. It returns those to repeat, the longest delay that one of them needs, and the
+// number of their latest attempt.
+func (c *call) attemptAll(
+	ctx context.Context, open []*operation, attempt int,
+) (again []*operation, delay time.Duration, latest int) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	inFlight := make(chan struct{}, batchFramesMax)
@@ -99,13 +100,15 @@ func (c *call) attemptAll(ctx context.Context, open []*operation, attempt int) (
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			op, reads := f.operations[0].op, f.operations[0].reads()*len(f.operations)
-			r := c.client.exchange(ctx, request{op + opBatch, f.body, c.deadline, reads}, f.to)
-			for i, a := range r.answers(op, len(f.operations)) {
+			first, count := f.operations[0], len(f.operations)
+			op, reads, changes := first.op, first.reads()*count, first.changes()*count
+			r := c.client.exchange(ctx, request{op + opBatch, f.body, c.deadline, reads, changes, attempt}, f.to)
+			for i, a := range r.answers(op, count) {
 				f.operations[i].failedAt = r.peer()
-				if after, ok := c.settle(ctx, f.operations[i], a, attempt); ok {
+				if after, ok := c.settle(ctx, f.operations[i], r.doubted(a), attempt+r.repeats); ok {
 					mu.Lock()
 					again, delay = append(again, f.operations[i]), max(delay, after)
+					latest = max(latest, attempt+r.repeats)
 					mu.Unlock()
 				}
 			}
@@ -113,7 +116,7 @@ func (c *call) attemptAll(ctx context.Context, open []*operation, attempt int) (
 		}()
 	}
 	wg.Wait()
-	return again, delay
+	return again, delay, latest
 }
 
 // split groups operations by shard and kind into frames of bounded size.

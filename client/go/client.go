@@ -8,6 +8,7 @@ package rondo
 import (
 	"context"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -48,7 +49,7 @@ type Client struct {
 // It fails with [ErrUnreachable] if no node answers, and with [ErrRejected] if a login or certificate is refused.
 func Connect(ctx context.Context, addresses []string, options ...ClientOption) (*Client, error) {
 	c := &Client{
-		settings:  settings{log: slog.Default(), attempts: attemptsMax},
+		settings:  settings{log: slog.Default(), attempts: math.MaxInt},
 		budget:    retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
 		refreshes: make(chan *peer, 1),
 		peers:     map[string]*peer{},
@@ -204,7 +205,7 @@ func (c *Client) refresh(ctx context.Context, first *peer, deadline time.Time) *
 			return r.err
 		}
 		to := aim{route: c.order(route, preference{failedAt: r.peer()})}
-		r = c.exchange(ctx, request{opTopology, nil, deadline, 1}, to)
+		r = c.exchange(ctx, request{op: opTopology, deadline: deadline, reads: 1}, to)
 	}
 	d := decoder{rest: r.body}
 	if t = d.topology(); !d.complete() {
@@ -219,8 +220,14 @@ func (c *Client) keyspaceInfo(ctx context.Context, name string, deadline time.Ti
 	if info, ok := c.topology.Load().keyspace(name); ok {
 		return info, nil
 	}
-	if err := c.refresh(ctx, nil, deadline); err != nil {
-		return keyspaceInfo{}, err
+	for attempt := 1; ; attempt++ {
+		err := c.refresh(ctx, nil, deadline)
+		if err == nil {
+			break
+		}
+		if delay, again := c.retryAfter(ctx, err, true, attempt, deadline); !again || !c.sleep(ctx, delay) {
+			return keyspaceInfo{}, err
+		}
 	}
 	if info, ok := c.topology.Load().keyspace(name); ok {
 		return info, nil

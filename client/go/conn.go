@@ -40,6 +40,8 @@ type conn struct {
 	clock             nodeClock
 	heardAt, pingedAt time.Time
 	err               *Error
+	// closeAt is zero unless the node has stopped answering.
+	closeAt time.Time
 }
 
 type request struct {
@@ -48,6 +50,9 @@ type request struct {
 	deadline time.Time
 	// reads is the number of keys of a request that may be hedged, and 0 for any other.
 	reads int
+	// changes is the number of changes of a request that may be repeated at other nodes, and 0 for any other. Only then
+	// attempt, which counts from 1, is used.
+	changes, attempt int
 }
 
 type unanswered struct {
@@ -63,6 +68,10 @@ type reply struct {
 	op   opcode
 	body []byte
 	err  *Error
+	// repeats is the number of further copies of a change. If one of them may take effect, doubt is the error to report
+	// in place of a refusal.
+	repeats int
+	doubt   *Error
 }
 
 // since returns the first protocol version that has the request with its options.
@@ -236,7 +245,7 @@ func (c *conn) onFrame(op opcode, id uint32, body []byte) *Error {
 		return c.lost(fmt.Errorf("%w: opcode %#x with id %d matches no request", errInvalid, op, id))
 	}
 	delete(c.unanswered, id)
-	c.heardAt = now
+	c.heardAt, c.closeAt = now, time.Time{}
 	c.peer.health.onAnswer(u.op, now)
 	c.notifyProgress()
 	if op == opPing.reply() {
@@ -258,18 +267,30 @@ func (c *conn) checkLiveness(now time.Time) error {
 	if len(c.unanswered) == 0 && c.peer.isRetired.Load() {
 		return errors.New("the address has left the topology")
 	}
-	if now.Sub(c.heardAt) > silenceMax {
-		for _, u := range c.unanswered {
-			if now.Sub(u.deadline) > silenceMax {
-				return errors.New("the node has stopped answering")
-			}
-		}
+	if now.Sub(c.heardAt) > silenceMax && c.hasStopped(now) {
+		return errors.New("the node has stopped answering")
 	}
 	if now.Sub(c.pingedAt) >= clockAgeMax {
 		c.pingedAt = now
 		c.queue(request{op: opPing, deadline: now.Add(connectTimeout)}, nil)
 	}
 	return nil
+}
+
+// hasStopped reports whether a silent connection must end. That would leave the outcome of its puts and deletes
+// unknown, so their deadlines postpone it, but only once. It needs mu.
+func (c *conn) hasStopped(now time.Time) bool {
+	isOverdue, awaitedUntil := false, now
+	for _, u := range c.unanswered {
+		isOverdue = isOverdue || now.Sub(u.deadline) > silenceMax
+		if u.replies != nil && u.op.isWrite() && u.op&^opBatch != opChange && u.deadline.After(awaitedUntil) {
+			awaitedUntil = u.deadline
+		}
+	}
+	if isOverdue && (c.closeAt.IsZero() || awaitedUntil.Before(c.closeAt)) {
+		c.closeAt = awaitedUntil
+	}
+	return isOverdue && !now.Before(c.closeAt)
 }
 
 // fail closes the connection, and gives err to all unanswered requests.

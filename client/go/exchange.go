@@ -10,7 +10,8 @@ import (
 // race is one attempt of a request ("Rules for clients" in docs/spec/wire.md).
 //
 // An entrant is a node whose connection is being opened, or to which the request was sent. A read may be sent to
-// several, and the first success counts. A write is sent to one: the first whose connection is open.
+// several, and the first success counts. A write is sent to one: the first whose connection is open. A change of a
+// register may then be repeated at others (awaitChange).
 //
 // Each entrant has at most one event under way, so events never blocks a sender. Races are reused, so that an attempt
 // allocates nothing.
@@ -72,7 +73,10 @@ func (r *race) run(ctx context.Context, now time.Time) reply {
 				return r.failure
 			}
 		}
-		sent := slices.IndexFunc(r.entrants, func(e entrant) bool { return e.isSent })
+		sent := r.firstSent()
+		if sent >= 0 && r.changes > 0 {
+			return r.awaitChange(ctx, silence)
+		}
 		wake := r.deadline
 		if sent >= 0 {
 			wake = wake.Add(answerGrace)
@@ -144,6 +148,11 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 	}
 	r.enter(ctx, index)
 	return true
+}
+
+// firstSent returns the index of the first entrant that has the request, or -1.
+func (r *race) firstSent() int {
+	return slices.IndexFunc(r.entrants, func(e entrant) bool { return e.isSent })
 }
 
 func (r *race) untried(now time.Time, silence time.Duration, mustAnswer bool) int {

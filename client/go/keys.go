@@ -40,7 +40,7 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 	for attempt := 1; ; attempt++ {
 		// A cursor is the top 63 bits of a token.
 		to := c.client.aimAt(cursor<<1, preference{failedAt: r.peer()})
-		r = c.client.exchange(ctx, request{opKeys, body, c.deadline, pageKeys}, to)
+		r = c.client.exchange(ctx, request{op: opKeys, body: body, deadline: c.deadline, reads: pageKeys}, to)
 		if err = r.refusal(); err != nil {
 			delay, again := c.client.retryAfter(ctx, err, true, attempt, c.deadline)
 			if again && c.client.sleep(ctx, delay) {

@@ -27,7 +27,8 @@ const (
 	connectTimeout = 2 * time.Second
 	// A reply is awaited this long after the deadline, because the node's own timeout reply says more.
 	answerGrace = 250 * time.Millisecond
-	// A connection is closed when a reply is this late and nothing has arrived for this long.
+	// A connection is closed when a reply is this late and nothing has arrived for this long. The puts and deletes
+	// that callers wait for at that moment keep it open until their deadlines.
 	silenceMax = 2 * time.Second
 	// Interval of the pings that measure a node's clock, which drifts by up to 5 ms meanwhile.
 	clockAgeMax = 5 * time.Second
@@ -45,7 +46,11 @@ const (
 // Requests and retries.
 const (
 	timeoutDefault = 5 * time.Second
-	attemptsMax    = 16
+	// A change is also sent to another node after this time, if its own is silent. A working node answers within 1 s.
+	changeRepeatAfter = time.Second + answerGrace
+	// A delay that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A
+	// write that is sent with less time might end as unknown instead of refused.
+	lastRetryTimeMin = 100 * time.Millisecond
 	// Bounds of the random delay before a retry, which doubles with each attempt.
 	backoffFirst = 10 * time.Millisecond
 	backoffMax   = time.Second

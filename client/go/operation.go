@@ -35,6 +35,8 @@ type operation struct {
 	preference
 	changer changer
 	since   uint64
+	// hasOneReplica means that no other node can make a change without the first.
+	hasOneReplica bool
 	// result is that of the most informative attempt so far.
 	result answer
 }
@@ -69,9 +71,9 @@ func (c *call) perform(ctx context.Context, o operation) answer {
 		for attempt := 1; ; attempt++ {
 			*buffer = o.appendItem(c.appendTo((*buffer)[:0], o.op, c.needsTTL(&o)), c.keyspace)
 			to := c.client.aimAt(o.token, o.preference)
-			r := c.client.exchange(ctx, request{o.op, *buffer, c.deadline, o.reads()}, to)
-			o.failedAt = r.peer()
-			delay, again := c.settle(ctx, &o, r.answer(o.op), attempt)
+			r := c.client.exchange(ctx, request{o.op, *buffer, c.deadline, o.reads(), o.changes(), attempt}, to)
+			o.failedAt, attempt = r.peer(), attempt+r.repeats
+			delay, again := c.settle(ctx, &o, r.doubted(r.answer(o.op)), attempt)
 			if !again || !c.client.sleep(ctx, delay) {
 				break
 			}
@@ -112,9 +114,12 @@ func (c *call) prepare(ctx context.Context, o *operation) *Error {
 		o.changer, o.since = c.client.changers.take(), c.client.topology.Load().epoch
 	}
 	// Two coordinators would compete for a register, so its replicas keep their order.
-	if info, _ := c.client.topology.Load().keyspace(c.keyspace); info.policy != registers {
+	t := c.client.topology.Load()
+	info, _ := t.keyspace(c.keyspace)
+	if info.policy != registers {
 		o.equals, o.prefersRack = info.replicas, o.op == opGet
 	}
+	o.hasOneReplica = info.replicas == 1 || len(t.members) == 1
 	o.token = tokenOf(c.keyspace, o.key)
 	return nil
 }
@@ -181,6 +186,13 @@ func (c *call) needsTTL(o *operation) bool {
 
 func (o *operation) reads() int {
 	if o.op == opGet {
+		return 1
+	}
+	return 0
+}
+
+func (o *operation) changes() int {
+	if o.op == opChange && !o.hasOneReplica {
 		return 1
 	}
 	return 0

@@ -21,13 +21,22 @@ func (c *Client) retryAfter(
 		delay = max(rand.N(doubled(backoffFirst, attempt-1, backoffMax)), err.RetryAfter)
 	}
 	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1
-	if !now.Add(delay).Before(deadline) || !isFree && !c.budget.withdraw(now) {
+	if left := deadline.Sub(now); delay >= left {
+		if delay = max(left/2, err.RetryAfter); left-delay < lastRetryTimeMin {
+			return 0, false
+		}
+	}
+	if !isFree && !c.budget.withdraw(now) {
 		return 0, false
 	}
+	c.reportRetry(err)
+	return delay, true
+}
+
+func (c *Client) reportRetry(err *Error) {
 	if hook := c.hooks.Retry; hook != nil {
 		hook(err)
 	}
-	return delay, true
 }
 
 func doubled(first time.Duration, times int, limit time.Duration) time.Duration {

@@ -101,7 +101,8 @@ func WithHooks(hooks Hooks) ClientOption {
 	}
 }
 
-// WithAttempts limits the attempts of each request; 1 disables retries. The default is 16.
+// WithAttempts limits the attempts of each request; 1 disables retries. By default only the timeout and the retry
+// budget limit them.
 func WithAttempts(attempts int) ClientOption {
 	return func(s *settings) *Error {
 		if attempts < 1 {

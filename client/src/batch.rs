@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Changed, Error};
-use crate::limits::{BATCH_FRAME_BYTES, CONNECT_TIMEOUT};
+use crate::limits::BATCH_FRAME_BYTES;
 use crate::metrics::RequestKind;
 use crate::options::Options;
 use crate::outcome::{self, Context, Get, Operation, Outcome};
@@ -52,6 +52,10 @@ struct Chunk {
     targets: Vec<Target>,
     places: Vec<usize>,
     items: Arc<[DataRequest]>,
+    /// True for changes of registers that the other replicas can make without the first target.
+    is_repeated: bool,
+    /// The number of the latest attempt. It grows when the changes are sent to a further node.
+    attempt: usize,
 }
 
 /// A callback that lets the caller limit the memory of batch results. It gets an operation's index and outcome, and
@@ -72,7 +76,7 @@ pub(crate) async fn perform(
     let has_write = kinds.iter().any(|kind| matches!(kind, RequestKind::Put | RequestKind::Delete));
     if has_write && pool.routing().keyspace(&options.keyspace).is_none() && options.check().is_ok() {
         // Without a topology the write is sent as it is, and a node refuses it if that is wrong.
-        let _ = pool.refresh(CONNECT_TIMEOUT.min(options.timeout / 2)).await;
+        let _ = pool.refresh_with_retries(options.timeout / 2).await;
     }
     let results = attempt_all(pool, operations, &kinds, options, deadline, admit).await;
     pool.metrics.count_call(&kinds, &results, began_at.elapsed());
@@ -108,16 +112,16 @@ async fn attempt_all(
     let mut attempt = 1;
     while !open.is_empty() {
         pool.refresh_if_wanted();
-        let (mut chunks, mut sent) = (split(pool, core::mem::take(&mut open), options), JoinSet::new());
+        let (mut chunks, mut sent) = (split(pool, core::mem::take(&mut open), options, attempt), JoinSet::new());
         // A single chunk needs no task.
         let mut only = if chunks.len() == 1 { chunks.pop() } else { None };
         for chunk in chunks {
             let pool = pool.clone();
             sent.spawn(async move { chunk.send(&pool, deadline).await });
         }
-        let (mut longest, mut forgotten) = (Duration::ZERO, Vec::new());
+        let (mut longest, mut forgotten, mut highest_attempt) = (Duration::ZERO, Vec::new(), attempt);
         loop {
-            let (Chunk { places, items, .. }, Attempt { answer, address, .. }) = match only.take() {
+            let (Chunk { places, items, attempt: latest, .. }, Attempt { answer, address, .. }) = match only.take() {
                 Some(chunk) => chunk.send(pool, deadline).await,
                 None => match sent.join_next().await {
                     Some(Ok(ended)) => ended,
@@ -125,6 +129,7 @@ async fn attempt_all(
                     None => break,
                 },
             };
+            highest_attempt = highest_attempt.max(latest);
             for ((place, request), result) in places.iter().zip(&*items).zip(results_of(answer, items.len())) {
                 let is_read = matches!(request, DataRequest::Get { .. });
                 let was_doubtful =
@@ -137,7 +142,7 @@ async fn attempt_all(
                     Err(error) => {
                         let is_once = matches!(request, DataRequest::Change { .. });
                         let is_repeatable = options.is_repeatable || is_read || is_once;
-                        if let Some(after) = pool.retry_after(error, is_repeatable, attempt, deadline) {
+                        if let Some(after) = pool.retry_after(error, is_repeatable, latest, deadline) {
                             open.push(Open { place: *place, request: request.clone(), failed_at: address.clone() });
                             longest = longest.max(after);
                         }
@@ -162,7 +167,7 @@ async fn attempt_all(
         if !open.is_empty() && !longest.is_zero() {
             tokio::time::sleep(longest).await;
         }
-        attempt += 1;
+        attempt = highest_attempt + 1;
     }
     changers.into_iter().for_each(|changer| pool.put_back_changer(changer));
     results
@@ -178,7 +183,11 @@ impl Chunk {
             [request] => Ask::Data(request.clone()),
             items => Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone() },
         };
-        let attempt = pool.ask(&mut self.targets, &ask, deadline).await;
+        let attempt = if self.is_repeated {
+            pool.ask_change(&mut self.targets, &ask, &mut self.attempt, deadline).await
+        } else {
+            pool.ask(&mut self.targets, &ask, deadline).await
+        };
         (self, attempt)
     }
 }
@@ -288,10 +297,16 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
 }
 
 /// Groups operations by target and kind into frames of bounded size.
-fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options) -> Vec<Chunk> {
+fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt: usize) -> Vec<Chunk> {
     let routing = pool.routing();
+    let keyspace = routing.keyspace(&options.keyspace);
+    let has_other_replicas = 1 < routing.nodes().len() && keyspace.is_none_or(|keyspace| 1 < keyspace.replicas);
+    let chunk = |kind, targets, places, items| {
+        let is_repeated = kind == BatchKind::Change && has_other_replicas;
+        Chunk { kind, targets, places, items, is_repeated, attempt }
+    };
     // A register stays with its coordinator while that answers, because two coordinators would compete for it.
-    let keyspace = routing.keyspace(&options.keyspace).filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
+    let keyspace = keyspace.filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
     let equals = keyspace.map_or(0, |keyspace| usize::from(keyspace.replicas));
     let targets_of = |open: &Open| {
         let (token, failed_at) = (open.request.key().token(), open.failed_at.as_ref());
@@ -306,7 +321,7 @@ fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options) -> Vec<Chunk>
         && let Some(only) = open.pop()
     {
         let (kind, targets) = (BatchKind::of(&only.request), targets_of(&only));
-        return vec![Chunk { kind, targets, places: vec![only.place], items: [only.request].into() }];
+        return vec![chunk(kind, targets, vec![only.place], [only.request].into())];
     }
     let mut groups = Groups::new();
     for open in open {
@@ -327,7 +342,7 @@ fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options) -> Vec<Chunk>
                 places.push(open.place);
                 items.push(open.request);
             }
-            chunks.push(Chunk { kind, targets: targets.clone(), places, items: items.into() });
+            chunks.push(chunk(kind, targets.clone(), places, items.into()));
         }
     }
     chunks

@@ -95,7 +95,7 @@ impl Client {
     /// # Errors
     /// The errors of the async method, or the background thread could not be started.
     pub fn connect<A: AsRef<str>>(addresses: &[A]) -> Result<Client, Error> {
-        Client::connect_with(RetryPolicy::default(), addresses)
+        Client::connect_with(RetryPolicy::until_timeout(), addresses)
     }
 
     /// Like `connect`, with a custom retry policy.

@@ -65,10 +65,10 @@ impl Client {
     /// # Errors
     /// `addresses` is empty, or no node answers. In that case the error is that of the last address.
     pub async fn connect<A: AsRef<str>>(addresses: &[A]) -> Result<Client, Error> {
-        Client::connect_with(RetryPolicy::default(), addresses).await
+        Client::connect_with(RetryPolicy::until_timeout(), addresses).await
     }
 
-    /// Like `connect`, with a custom retry policy.
+    /// Like `connect`, with another retry policy than [`RetryPolicy::until_timeout`].
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -106,7 +106,7 @@ impl Client {
     /// Later calls return [`Error::Rejected`] if the user is removed or the password changes. For a write that was not
     /// sent, the error then reports [`Changed::Nothing`](crate::Changed::Nothing).
     pub async fn connect_as<A: AsRef<str>>(login: Login, addresses: &[A]) -> Result<Client, Error> {
-        Client::open(login, RetryPolicy::default(), addresses).await
+        Client::open(login, RetryPolicy::until_timeout(), addresses).await
     }
 
     async fn open<A: AsRef<str>>(login: Login, policy: RetryPolicy, addresses: &[A]) -> Result<Client, Error> {
@@ -131,7 +131,7 @@ impl Client {
     /// # Errors
     /// As [`Client::connect_as`].
     pub async fn connect_beside_as(login: Login, neighbour: NodeId, address: &str) -> Result<Client, Error> {
-        let pool = Pool::connect(login, vec![address.into()], Some(neighbour), RetryPolicy::default()).await?;
+        let pool = Pool::connect(login, vec![address.into()], Some(neighbour), RetryPolicy::until_timeout()).await?;
         Ok(Client { pool: Arc::new(pool) })
     }
 
@@ -348,7 +348,7 @@ impl Client {
             return Ok(keyspace);
         }
         let unknown = Error::Refused { refusal: Refusal::UnknownKeyspace, retry_after: None };
-        find(self.pool.refresh(options.timeout.min(CONNECT_TIMEOUT)).await.map_err(Error::of_read)?).ok_or(unknown)
+        find(self.pool.refresh_with_retries(options.timeout).await.map_err(Error::of_read)?).ok_or(unknown)
     }
 
     pub(crate) async fn read(&self, key: Bytes, options: &Options) -> Result<Get, Error> {

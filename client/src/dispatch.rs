@@ -2,7 +2,10 @@
 //!
 //! This performs the "Rules for clients" of `docs/spec/wire.md`, with the types of [`rondo_protocol::lateness`]. A read
 //! may go to several nodes, and the first success counts. A write goes to one node only, but while it waits for a
-//! connection, nothing is sent, so other nodes may be tried. Retries are left to the caller.
+//! connection, nothing is sent, so other nodes may be tried. Retries are left to the caller, except those that
+//! [`change`] makes while a silent node has a change of a register.
+
+mod change;
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use rondo_protocol::wire::BatchKind;
 use rondo_protocol::wire::request::DataRequest;
 use tokio::time::Instant;
 
-use crate::connection::Ask;
+use crate::connection::{Ask, Connection};
 use crate::error::{BadInput, Error, NotOpened};
 use crate::limits::{BATCH_HEDGE_DELAY_MAX, NEIGHBOUR_SILENT_AFTER, NODE_SILENT_AFTER, NODE_SILENT_AFTER_GETS};
 use crate::mutex::lock;
@@ -95,10 +98,8 @@ impl Pool {
     /// Sends `ask` to the first of `targets` that takes it. Moving on from an unreachable target does not count as a
     /// retry, because nothing was sent to it.
     pub(crate) async fn ask(self: &Arc<Pool>, targets: &mut [Target], ask: &Ask, deadline: Instant) -> Attempt {
-        let (now, mut patience) = (Instant::now(), self.patience());
-        patience.silent_after = patience.silent_after.min(deadline.saturating_duration_since(now) / 2);
-        let failure = Attempt::unsent(Error::BadInput(BadInput::NoAddress));
-        let mut candidates = Candidates { pool: self, targets, tried: 0, patience, failure };
+        let now = Instant::now();
+        let mut candidates = Candidates::new(self, targets, deadline.saturating_duration_since(now));
         let items = match ask {
             Ask::Data(DataRequest::Get { .. }) | Ask::Ping | Ask::Topology => 1,
             Ask::Batch { kind: BatchKind::Get, items, .. } => items.len(),
@@ -107,9 +108,17 @@ impl Pool {
                 return candidates.write(ask, deadline).await.unwrap_or(candidates.failure);
             }
         };
-        let delay = (patience.hedge_delay * items as u32).min(BATCH_HEDGE_DELAY_MAX);
+        let delay = (candidates.patience.hedge_delay * items as u32).min(BATCH_HEDGE_DELAY_MAX);
         let first_hedge = now + delay.min(deadline.saturating_duration_since(now) / 2);
         candidates.read(ask, first_hedge, deadline).await.unwrap_or(candidates.failure)
+    }
+
+    /// Connects to `target` if necessary, and sends `ask`.
+    async fn send_to(self: &Arc<Pool>, target: Target, ask: &Ask, deadline: Instant) -> Attempt {
+        match self.connection_until(&target, deadline).await {
+            Ok(connection) => self.send(&connection, ask.clone(), deadline).await,
+            Err(error) => Attempt::unsent(error),
+        }
     }
 
     /// Sends a ping or a request for the topology to any node that answers, beginning with `first`.
@@ -169,14 +178,19 @@ impl Attempt {
     }
 }
 
-impl Candidates<'_> {
+impl<'a> Candidates<'a> {
+    /// `left` is the time until the deadline.
+    fn new(pool: &'a Arc<Pool>, targets: &'a mut [Target], left: Duration) -> Candidates<'a> {
+        let mut patience = pool.patience();
+        patience.silent_after = patience.silent_after.min(left / 2);
+        let failure = Attempt::unsent(Error::BadInput(BadInput::NoAddress));
+        Candidates { pool, targets, tried: 0, patience, failure }
+    }
+
     /// Sends a read, and hedges it from `check_at` on. Returns `None` if it has failed.
     async fn read(&mut self, ask: &Ask, mut check_at: Instant, deadline: Instant) -> Option<Attempt> {
         let pool = self.pool;
-        let send = async |target: Target| match pool.connection_until(&target, deadline).await {
-            Ok(connection) => pool.send(&connection, ask.clone(), deadline).await,
-            Err(error) => Attempt::unsent(error),
-        };
+        let send = |target| pool.send_to(target, ask, deadline);
         let (mut race, mut pause, mut is_paid) = (Race::new(), self.patience.hedge_delay, false);
         loop {
             if race.is_empty() {
@@ -219,6 +233,17 @@ impl Candidates<'_> {
 
     /// Sends a write to the first target whose connection is open. Returns `None` if it has failed.
     async fn write(&mut self, ask: &Ask, deadline: Instant) -> Option<Attempt> {
+        loop {
+            let (_, connection) = self.connect(deadline).await?;
+            match self.pool.send(&connection, ask.clone(), deadline).await {
+                attempt if attempt.address.is_some() => return Some(attempt),
+                unsent => self.on_failure(unsent),
+            }
+        }
+    }
+
+    /// Returns the first connection that is open, and the index of its target. Returns `None` if there is none.
+    async fn connect(&mut self, deadline: Instant) -> Option<(usize, Connection)> {
         let pool = self.pool;
         let connect = async |target: Target| pool.connection_until(&target, deadline).await;
         let mut race = Race::new();
@@ -229,10 +254,7 @@ impl Candidates<'_> {
             }
             let check_at = Instant::now() + self.patience.silent_after;
             match race.next((check_at < deadline).then_some(check_at)).await {
-                Some((_, Ok(connection))) => match pool.send(&connection, ask.clone(), deadline).await {
-                    attempt if attempt.address.is_some() => return Some(attempt),
-                    unsent => self.on_failure(unsent),
-                },
+                Some((index, Ok(connection))) => return Some((index, connection)),
                 Some((_, Err(error))) => self.on_failure(Attempt::unsent(error)),
                 None => {
                     let Some(index) = self.find_answering(Instant::now()) else { continue };

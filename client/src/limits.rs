@@ -72,8 +72,15 @@ pub const CACHE_ENTRIES_MAX: usize = 10_000;
 pub const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Overhead counted per cache entry, in bytes, in addition to its key, context and values.
 pub const CACHE_ENTRY_BYTES: usize = 200;
-/// Default maximum number of attempts per request, regardless of the retry budget.
+/// Maximum number of attempts per request in the default [`RetryPolicy`](crate::retry::RetryPolicy). A client that is
+/// created without a policy has no such limit.
 pub const ATTEMPTS_MAX: usize = 16;
+/// A backoff that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A write
+/// that is sent with less time might end as unknown instead of refused.
+pub const LAST_RETRY_TIME_MIN: Duration = Duration::from_millis(100);
+/// Time without a reply after which a change of a register is also sent to another node, if its own is silent. By then
+/// a working node has answered, unless it is the only replica.
+pub const CHANGE_REPEAT_AFTER: Duration = rondo_protocol::limits::REGISTER_TRY_MAX.saturating_add(ANSWER_GRACE);
 /// Maximum bytes of requests per batch frame, well below the protocol's frame limit.
 pub const BATCH_FRAME_BYTES: usize = rondo_protocol::limits::FRAME_BODY_BYTES_MAX / 4;
 /// Maximum delay before the first retry of a register update that hit a conflict. The limit doubles with each further

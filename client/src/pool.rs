@@ -27,7 +27,7 @@ use crate::mutex::lock;
 use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
 use crate::place::{ConnectionSlot, Place, SlotContent};
 use crate::race::Race;
-use crate::retry::{RetryBudget, RetryPolicy, is_refused_by_one_node};
+use crate::retry::{RetryBudget, RetryPolicy, fit_delay, is_refused_by_one_node};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
 
@@ -308,6 +308,19 @@ impl Pool {
         self.refresh_at(None, timeout).await
     }
 
+    /// Like [`Pool::refresh`], for a call that needs the topology: retries until `timeout` has passed.
+    pub(crate) async fn refresh_with_retries(self: &Arc<Pool>, timeout: Duration) -> Result<Arc<Routing>, Error> {
+        let (deadline, mut attempt) = (Instant::now() + timeout, 1);
+        loop {
+            let error = match self.refresh(deadline.saturating_duration_since(Instant::now())).await {
+                Ok(routing) => return Ok(routing),
+                Err(error) => error,
+            };
+            tokio::time::sleep(self.retry_after(&error, true, attempt, deadline).ok_or(error)?).await;
+            attempt += 1;
+        }
+    }
+
     async fn refresh_at(self: &Arc<Pool>, first: Option<Target>, timeout: Duration) -> Result<Arc<Routing>, Error> {
         if let Answer::Topology(routing) =
             self.ask_any_node(first, &Ask::Topology, Instant::now() + timeout).await.answer?
@@ -336,14 +349,23 @@ impl Pool {
         // Source of jitter: each `RandomState` has different keys.
         let random = RandomState::new().hash_one(attempt);
         let after = self.policy.retry_after(error, is_repeatable, attempt, random)?;
+        let after = fit_delay(after, error, deadline.saturating_duration_since(Instant::now()))?;
         // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
         let is_free = attempt == 1 && is_refused_by_one_node(error);
-        let may_retry =
-            Instant::now() + after < deadline && (is_free || lock(&self.budget).withdraw(self.started_at.elapsed()));
+        let may_retry = is_free || lock(&self.budget).withdraw(self.started_at.elapsed());
         if may_retry {
             self.metrics.count_retry();
         }
         may_retry.then_some(after)
+    }
+
+    /// Grants a retry outside the budget, unless the policy allows no attempt after number `attempt`.
+    pub(crate) fn grant_free_retry(&self, attempt: usize) -> bool {
+        let may_retry = attempt < self.policy.attempts_max;
+        if may_retry {
+            self.metrics.count_retry();
+        }
+        may_retry
     }
 
     /// Takes a client id and sequence number from the pool. Together they identify one write to a register. Concurrent

@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 use rondo_protocol::wire::reply::Refusal;
 
 use crate::error::{Changed, Error};
-use crate::limits::ATTEMPTS_MAX;
+use crate::limits::{ATTEMPTS_MAX, LAST_RETRY_TIME_MIN};
 
 /// Exponential backoff between attempts, and the maximum number of attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +40,12 @@ impl RetryPolicy {
         RetryPolicy { attempts_max: 1, ..RetryPolicy::default() }
     }
 
+    /// The default backoff without a limit of attempts, so that only the timeout and the retry budget end the retries.
+    /// [`Client::connect`](crate::Client::connect) uses this policy.
+    pub fn until_timeout() -> RetryPolicy {
+        RetryPolicy { attempts_max: usize::MAX, ..RetryPolicy::default() }
+    }
+
     /// Returns the delay before the next attempt, or `None` if the request must not be retried. `attempt` is the number
     /// of the attempt that failed with `error`, counted from 1. `is_repeatable` means that executing the request twice
     /// is harmless, as for every get. `random` is a random number for jitter.
@@ -56,12 +62,21 @@ impl RetryPolicy {
             return Duration::ZERO;
         }
         let doubled = self.backoff_first.saturating_mul(1 << (attempt - 1).min(20)).min(self.backoff_max);
-        let jittered = jittered(doubled, random);
-        match error {
-            Error::Refused { retry_after: Some(asked), .. } => jittered.max(*asked),
-            _ => jittered,
-        }
+        jittered(doubled, random).max(asked_delay(error))
     }
+}
+
+/// Fits the `delay` after `error` into the time that is `left` until the deadline. Returns `None` if no retry fits.
+pub(crate) fn fit_delay(delay: Duration, error: &Error, left: Duration) -> Option<Duration> {
+    if delay < left {
+        return Some(delay);
+    }
+    Some(asked_delay(error).max(left / 2)).filter(|delay| LAST_RETRY_TIME_MIN <= left.saturating_sub(*delay))
+}
+
+/// The delay that the node has asked for, or zero.
+fn asked_delay(error: &Error) -> Duration {
+    if let Error::Refused { retry_after: Some(asked), .. } = error { *asked } else { Duration::ZERO }
 }
 
 /// Exponential backoff with full jitter, for attempts that compete with other clients.
@@ -230,6 +245,17 @@ mod tests {
             check(&busy, !REPEATABLE, attempt, Some(millis));
         }
         check(&busy, !REPEATABLE, ATTEMPTS_MAX, None);
+    }
+
+    #[test]
+    fn a_long_backoff_shrinks_to_fit_the_deadline_but_not_below_the_asked_delay() {
+        let millis = Duration::from_millis;
+        let fit = |asked: Option<u64>, left| fit_delay(millis(900), &refused(Refusal::Busy, asked.map(millis)), left);
+        assert_eq!(fit(None, millis(901)), Some(millis(900)));
+        assert_eq!(fit(None, millis(800)), Some(millis(400)));
+        assert_eq!(fit(None, millis(199)), None);
+        assert_eq!(fit(Some(600), millis(800)), Some(millis(600)));
+        assert_eq!(fit(Some(900), millis(800)), None);
     }
 
     #[test]

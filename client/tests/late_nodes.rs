@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rondo_client::{Changed, Client, Error, KeysWanted, Operation, Options, Refusal};
+use rondo_client::retry::RetryPolicy;
+use rondo_client::{Action, Changed, Client, Condition, Error, KeysWanted, Operation, Options, Refusal};
 use rondo_fake_server::{Behaviour, FakeServer};
 use rondo_protocol::ring::ObjectKey;
 use tokio::task::JoinSet;
@@ -107,6 +108,28 @@ async fn a_put_is_never_hedged_and_later_ones_avoid_its_node_until_that_is_back(
 
     servers[0].behave(Behaviour::Proper);
     eventually(async || (put().await, expected[0] < servers[0].requests()).1).await;
+}
+
+#[test]
+async fn a_change_at_a_silent_node_is_repeated_elsewhere_unless_the_policy_forbids_retries() {
+    for (policy, sum, copies) in [(RetryPolicy::until_timeout(), Some("1"), 2), (RetryPolicy::never(), None, 1)] {
+        let (servers, _) = with_owner_first("registers").await;
+        servers[0].set_replicas(3);
+        let client = Client::connect_with(policy, &[servers[0].address()]).await.expect("it answers");
+        let (requests, registers) = (|| servers.iter().map(FakeServer::requests), patient().keyspace("registers"));
+        eventually(async || {
+            let before = servers[0].requests();
+            client.delete("k", &registers).await.is_ok() && before < servers[0].requests()
+        })
+        .await;
+        servers[0].behave(Behaviour::Silent);
+        let before = requests().reduce(|a, b| a + b).expect("three servers");
+        let options = if sum.is_some() { registers } else { registers.timeout(Duration::from_secs(2)) };
+        let added = timeout(SOON, client.change("k", Condition::Always, Action::Add(1), &options)).await.expect("soon");
+        let expected = sum.map(|sum| Some(sum.into())).ok_or(Changed::Perhaps);
+        assert_eq!(added.map(|change| change.value).map_err(|error| error.changed()), expected);
+        assert_eq!(requests().reduce(|a, b| a + b), Some(before + copies));
+    }
 }
 
 #[test]

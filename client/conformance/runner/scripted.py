@@ -169,6 +169,9 @@ class ScriptedCluster:
             case ["error", code, ("closing" | "open") as kind]:
                 error = struct.pack("<HHH", int(code), kind == "closing", 8) + b"scripted"
                 reply = frame(ERROR, number if kind == "open" else 0, error)
+            case ["hold", "refuse", code]:
+                self.held.append((connection, frame(DATA_REPLY, number, struct.pack("<HH28x", 4, int(code)))))
+                reply = b""
             case ["ignore" | "close"]:
                 reply = b""
             case ["hold"]:

@@ -123,6 +123,10 @@ class Stage:
                 bodies = [request.body for request in self._requests("CHANGE")]
                 ids = {body[change_id_offset(body) :][:16] for body in bodies}
                 require(len(ids) == int(count), f"the changes have {len(ids)} different ids")
+            case ["copies", name]:
+                requests = self._requests(name)
+                items, asked = {request.body[8:] for request in requests}, {request.node for request in requests}
+                require(len(items) == 1 < len(asked), f"{len(items)} different ones went to the nodes {asked}")
             case ["apart", name, millis]:
                 first, second = self._requests(name)[-2:]
                 require(second.clock - first.clock >= int(millis) - 1, f"{second.clock - first.clock} ms apart")

@@ -205,7 +205,7 @@ impl FakeServer {
         self.node.cluster.epoch.store(epoch, Ordering::SeqCst);
     }
 
-    /// Sets N of the keyspace `default` in the topology, for clients that connect later. The default is 1.
+    /// Sets N of the keyspaces `default` and `registers`, for clients that connect later. The default is 1.
     pub fn set_replicas(&self, replicas: u8) {
         self.node.cluster.replicas.store(replicas, Ordering::SeqCst);
     }
@@ -443,7 +443,7 @@ impl Node {
     fn topology(&self) -> TopologyReply {
         let keyspaces = vec![
             Keyspace::new("default", self.cluster.replicas.load(Ordering::SeqCst), ConflictPolicy::Lww),
-            Keyspace::new("registers", 1, ConflictPolicy::Register),
+            Keyspace::new("registers", self.cluster.replicas.load(Ordering::SeqCst), ConflictPolicy::Register),
             Keyspace::new("siblings", 1, ConflictPolicy::Siblings),
         ];
         let epoch = self.cluster.epoch.load(Ordering::SeqCst);

@@ -26,6 +26,8 @@ final class Call {
     private final CompletableFuture<List<Answer>> future;
     private int open;
     private int equalReplicas;
+    /** True if no other node can make a change without the first. */
+    private boolean hasOneReplica;
 
     /** Operations of one kind for one shard. */
     private record Frame(Aim aim, List<Operation> operations, Encoder items) {}
@@ -85,6 +87,7 @@ final class Call {
         boolean hasRegisters = info != null && info.hasRegisters();
         // Two coordinators would compete for a register, so its replicas keep their order.
         equalReplicas = info == null || hasRegisters ? 0 : info.replicas();
+        hasOneReplica = info != null && info.replicas() == 1 || cluster.topology.members.size() == 1;
         for (Operation operation : valid) {
             operation.routedKey = options.routedKey(operation.key);
             if (operation.kind == Opcode.CHANGE || hasRegisters && operation.kind.isWrite()) {
@@ -150,15 +153,21 @@ final class Call {
         };
         int reads = opcode == Opcode.GET ? count : 0;
         var request = new Request<>(count > 1 ? opcode.batched() : opcode, body.toArray(), deadline, reads, parser);
-        Race.start(cluster, request, frame.aim, future::isDone, reply -> onReply(sent, reply));
+        if (opcode == Opcode.CHANGE && !hasOneReplica) {
+            int attempt = sent.get(0).attempts + 1;
+            new ChangeRace(cluster, request, frame.aim, attempt, future::isDone,
+                    (reply, copies) -> onReply(sent, reply, copies)).start();
+        } else {
+            Race.start(cluster, request, frame.aim, future::isDone, reply -> onReply(sent, reply, 1));
+        }
     }
 
-    private void onReply(List<Operation> sent, Reply<List<Answer>> reply) {
+    private void onReply(List<Operation> sent, Reply<List<Answer>> reply, int attempts) {
         List<Operation> again = new ArrayList<>(0);
         long longest = 0;
         for (int i = 0; i < sent.size(); i++) {
             Operation operation = sent.get(i);
-            operation.attempts++;
+            operation.attempts += attempts;
             operation.failedAt = reply.peer();
             long delay = settle(operation, reply.error() != null ? Answer.failed(reply.error()) : reply.value().get(i));
             if (delay != RetryPolicy.NEVER) {

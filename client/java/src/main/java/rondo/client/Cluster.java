@@ -211,6 +211,11 @@ final class Cluster {
 
     /** Looks up a keyspace, and refreshes the topology if that lacks it. */
     void withKeyspace(String name, long deadline, Consumer<KeyspaceInfo> caller, Consumer<RondoException> onError) {
+        lookUp(name, 1, deadline, caller, onError);
+    }
+
+    private void lookUp(
+            String name, int attempt, long deadline, Consumer<KeyspaceInfo> caller, Consumer<RondoException> onError) {
         KeyspaceInfo known = topology.keyspaces.get(name);
         if (known != null) {
             caller.accept(known);
@@ -219,6 +224,11 @@ final class Cluster {
         refresh(null, deadline, error -> {
             if (topology.keyspaces.containsKey(name)) {
                 caller.accept(topology.keyspaces.get(name));
+                return;
+            }
+            long delay = error == null ? RetryPolicy.NEVER : retryDelay(error, true, attempt, deadline);
+            if (delay != RetryPolicy.NEVER) {
+                loop.schedule(now() + delay, () -> lookUp(name, attempt + 1, deadline, caller, onError));
             } else {
                 onError.accept(error != null ? error : RondoException.refusal(ErrorKind.UNKNOWN_KEYSPACE));
             }

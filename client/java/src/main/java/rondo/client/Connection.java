@@ -58,6 +58,8 @@ final class Connection {
     private boolean isFlushDue;
     private long connectBy = now() + Limits.CONNECT_TIMEOUT;
     private long heardAt;
+    /** {@link Long#MAX_VALUE} unless the node has stopped answering. */
+    private long closeAt = Long.MAX_VALUE;
     private long pingedAt;
     /** A lower bound of the node's clock in milliseconds, and when it held. */
     private long clock;
@@ -303,6 +305,7 @@ final class Connection {
             return;
         }
         heardAt = now();
+        closeAt = Long.MAX_VALUE;
         if (version == 0) {
             Decoder.require(frame.opcode() == Opcode.HELLO.reply, "the first reply is not HELLO_REPLY");
             onHello(body);
@@ -363,8 +366,7 @@ final class Connection {
             lose(new IOException("no handshake within 2 s"));
         } else if (isOpen() && peer.isRetired && load() == 0) {
             lose(new IOException("the address has left the topology"));
-        } else if (now - heardAt > Limits.SILENCE_MAX
-                && unanswered.values().stream().anyMatch(request -> now - request.deadline > Limits.SILENCE_MAX)) {
+        } else if (now - heardAt > Limits.SILENCE_MAX && hasStopped(now)) {
             lose(new IOException("the node has stopped answering"));
         } else if (isOpen() && now - pingedAt >= Limits.CLOCK_AGE_MAX) {
             ping();
@@ -372,6 +374,21 @@ final class Connection {
         if (error == null) {
             cluster.loop.schedule(now + Limits.SILENCE_MAX / 4, this::tick);
         }
+    }
+
+    /**
+     * Whether a silent connection must end. That would leave the outcome of its puts and deletes unknown, so their
+     * deadlines postpone it, but only once.
+     */
+    private boolean hasStopped(long now) {
+        if (unanswered.values().stream().noneMatch(request -> now - request.deadline > Limits.SILENCE_MAX)) {
+            return false;
+        }
+        long awaitedUntil = unanswered.values().stream()
+                .filter(request -> request.caller != null && request.opcode.isWrite() && !request.opcode.isChange())
+                .mapToLong(request -> request.deadline).max().orElse(now);
+        closeAt = Math.min(closeAt, awaitedUntil);
+        return closeAt <= now;
     }
 
     private void lose(Exception cause) {

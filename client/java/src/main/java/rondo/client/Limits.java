@@ -46,7 +46,13 @@ final class Limits {
     static final int POLL_CONNECTIONS_MAX = 32;
 
     static final long TIMEOUT_DEFAULT = 5 * SECOND;
-    static final int ATTEMPTS_MAX = 16;
+    /** A change is also sent to another node after this time, if its own is silent. A working node needs 1 s. */
+    static final long CHANGE_REPEAT_AFTER = SECOND + ANSWER_GRACE;
+    /**
+     * A delay that would pass the deadline shrinks to half of the remaining time, unless that is less than this. A
+     * write that is sent with less time might end as unknown instead of refused.
+     */
+    static final long LAST_RETRY_TIME_MIN = 100 * MILLISECOND;
     /** Bounds of the random delay before a retry, which doubles with each attempt. */
     static final long BACKOFF_FIRST = 10 * MILLISECOND;
     static final long BACKOFF_MAX = SECOND;

@@ -45,6 +45,10 @@ enum Opcode {
         return PUT.code <= (code & ~8) && (code & ~8) <= CHANGE.code;
     }
 
+    boolean isChange() {
+        return this == CHANGE || this == BATCH_CHANGE;
+    }
+
     boolean isRefusable() {
         return code >= GET.code;
     }

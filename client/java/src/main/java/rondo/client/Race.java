@@ -5,6 +5,7 @@ import static rondo.client.EventLoop.now;
 import java.util.ArrayList;
 import java.util.BitSet;
 import java.util.List;
+import java.util.OptionalLong;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import rondo.client.Request.Reply;
@@ -55,7 +56,8 @@ final class Race<T> {
         }
     }
 
-    private Race(Cluster cluster, Request<T> request, Aim aim, BooleanSupplier isCancelled, Consumer<Reply<T>> caller) {
+    /** {@link #proceed} starts the race. */
+    Race(Cluster cluster, Request<T> request, Aim aim, BooleanSupplier isCancelled, Consumer<Reply<T>> caller) {
         this.cluster = cluster;
         this.request = request;
         this.aim = aim;
@@ -76,7 +78,7 @@ final class Race<T> {
     }
 
     /** Enters nodes until one is in progress, and sets the timer. Moving on is not a retry while nothing was sent. */
-    private void proceed() {
+    void proceed() {
         while (entrants.isEmpty()) {
             int index = 0;
             if (failure != null) {
@@ -199,9 +201,25 @@ final class Race<T> {
     }
 
     private void finish(Reply<T> reply) {
+        abandon();
+        caller.accept(reply);
+    }
+
+    /** Ends the race without a call of its caller. */
+    void abandon() {
         cluster.loop.cancel(timer);
         withdrawAll();
-        caller.accept(reply);
+    }
+
+    /** The node of the first entrant. The race must be in progress. */
+    Peer peer() {
+        return entrants.get(0).connection.peer;
+    }
+
+    /** When the request was sent, or empty while it waits for a connection. */
+    OptionalLong sentAt() {
+        Entrant sent = firstSent();
+        return sent == null ? OptionalLong.empty() : OptionalLong.of(sent.sentAt);
     }
 
     private void withdrawAll() {
@@ -224,7 +242,7 @@ final class Race<T> {
         return -1;
     }
 
-    private boolean isAnswering(Peer peer) {
+    boolean isAnswering(Peer peer) {
         return peer.health.state(now(), cluster.hedging.delay, silence) == Health.State.ANSWERING;
     }
 

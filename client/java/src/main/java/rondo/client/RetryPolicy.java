@@ -37,8 +37,15 @@ final class RetryPolicy {
         long backoff =
                 Math.max(jittered(Limits.BACKOFF_FIRST, attempt - 1, Limits.BACKOFF_MAX), error.retryAfter().toNanos());
         long delay = retry == Retry.LATER || attempt > 1 ? backoff : 0;
+        long left = deadline - now;
+        if (delay >= left) {
+            delay = Math.max(left / 2, error.retryAfter().toNanos());
+            if (left - delay < Limits.LAST_RETRY_TIME_MIN) {
+                return NEVER;
+            }
+        }
         boolean isFree = retry == Retry.FREE && attempt == 1;
-        return now + delay < deadline && (isFree || withdraw(now)) ? delay : NEVER;
+        return isFree || withdraw(now) ? delay : NEVER;
     }
 
     private boolean withdraw(long now) {

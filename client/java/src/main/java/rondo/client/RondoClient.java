@@ -100,7 +100,7 @@ public final class RondoClient implements AutoCloseable {
         private SSLContext tls;
         private ClientListener listener;
         private Executor callbacks = ForkJoinPool.commonPool();
-        private int attempts = Limits.ATTEMPTS_MAX;
+        private int attempts = Integer.MAX_VALUE;
         private String rack = "";
 
         private Builder(String[] texts) {
@@ -199,7 +199,7 @@ public final class RondoClient implements AutoCloseable {
         }
 
         /**
-         * Limits the attempts of each request. The default is 16.
+         * Limits the attempts of each request. By default only the timeout and the retry budget limit them.
          *
          * @param count 1 disables retries
          * @return this builder
