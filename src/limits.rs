@@ -100,10 +100,6 @@ pub(crate) const REST_LEFTOVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Time limit for reading and discarding the body of a refused request; see [`REST_LEFTOVER_BYTES_MAX`].
 pub(crate) const REST_LEFTOVER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Maximum number of attempts for a conditional REST write that keeps conflicting with concurrent changes to the same
-/// key.
-pub(crate) const REST_CONDITION_ATTEMPTS_MAX: usize = 16;
-
 /// Maximum size of a gRPC message, in bytes: the same as for a REST batch.
 pub(crate) const GRPC_MESSAGE_BYTES_MAX: usize = REST_BATCH_BYTES_MAX;
 /// Maximum size of a request to the gRPC health or reflection service, in bytes. Such a request carries only one name.

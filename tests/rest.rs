@@ -61,6 +61,19 @@ fn siblings_are_shown_together_and_merged_by_their_context() {
 }
 
 #[test]
+fn a_conditional_write_is_repeated_until_it_wins_however_many_compete() {
+    let mut cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let (address, request) = (cluster.node(0).http, "PUT /v1/kv/registers/busy?timeout_ms=60000");
+    assert_eq!(Http::connect(address).ask(request, "", b"first").status, 201);
+    std::thread::scope(|scope| {
+        for mut http in (0..40).map(|_| Http::connect(address)) {
+            scope
+                .spawn(move || (0..5).for_each(|_| assert_eq!(http.ask(request, "if-match: *\r\n", b"x").status, 201)));
+        }
+    });
+}
+
+#[test]
 fn registers_are_counted_and_written_under_conditions() {
     let mut cluster = TestCluster::start_with(1, 1, REGISTERS);
     let http = &mut Http::connect(cluster.node(0).http);

@@ -1,14 +1,17 @@
 //! Conditional REST writes to registers, the keys that support compare-and-set.
 
+use std::time::Duration;
+
 use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, StatusCode};
+use rondo_client::limits::{CONFLICT_BACKOFF_MAX, LAST_RETRY_TIME_MIN};
 use rondo_client::{Action, Change, Client, Condition, Context, Error, Options, Refusal};
 use rondo_protocol::view::ConflictPolicy;
+use tokio::time::{Instant, sleep};
 
 use super::tags::{Conditions, Tags};
 use crate::api::problem::Problem;
 use crate::cli::text::parse_context;
-use crate::limits::REST_CONDITION_ATTEMPTS_MAX;
 
 /// The header that carries a key's causal context, in requests and responses.
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("rondo-context");
@@ -70,7 +73,7 @@ pub(super) async fn change(
     (keyspace, key): (&[u8], &[u8]),
     when: When,
     action: Action,
-    (of_write, of_read): (&Options, &Options),
+    (of_write, of_read, timeout): (&Options, &Options, Duration),
 ) -> Result<Change, Problem> {
     let conditions = match when {
         When::Is(condition) => {
@@ -81,21 +84,29 @@ pub(super) async fn change(
     if policy_of(client, keyspace).is_some_and(|policy| policy != ConflictPolicy::Register) {
         return Err(Problem::of_write(&Error::Refused { refusal: Refusal::OtherPolicy, retry_after: None }));
     }
-    for _ in 0..REST_CONDITION_ATTEMPTS_MAX {
-        let found = client.get(key, of_read).await.map_err(|error| Problem::of_read(&error))?;
+    let began_at = Instant::now();
+    let left = || timeout.saturating_sub(began_at.elapsed()).max(Duration::from_millis(1));
+    loop {
+        let found =
+            client.get(key, &of_read.clone().timeout(left())).await.map_err(|error| Problem::of_read(&error))?;
         if !conditions.allow_write(&found) {
             return Err(Problem::conflict(found.context));
         }
         let still = if found.is_found() { Condition::Unchanged } else { Condition::Absent };
-        let options = of_write.clone().context(Context::from_bytes(found.context.as_bytes().to_vec()));
+        let options = of_write.clone().timeout(left()).context(Context::from_bytes(found.context.as_bytes().to_vec()));
         // Drop the values that were read. The memory budget does not count them, and they would otherwise stay in
         // memory during the write.
         drop(found);
         if let Ok(changed) = change_if(client, key, still, action.clone(), &options).await? {
             return Ok(changed);
         }
+        // The pause depends on the age of the request, so that competing requests do not stay in step.
+        let pause = CONFLICT_BACKOFF_MAX.min(began_at.elapsed() / 2);
+        if left() < pause + LAST_RETRY_TIME_MIN.min(timeout / 4) {
+            return Err(Problem::busy("too many concurrent changes to this key; try later"));
+        }
+        sleep(pause).await;
     }
-    Err(Problem::busy("too many concurrent changes to this key; try later"))
 }
 
 /// Applies `action` to the register at `key` if `condition` holds. If it does not hold, returns `Ok(Err(context))` with

@@ -110,7 +110,8 @@ async fn write(
         }
         (When::Is(Condition::Always), Action::Delete) => (client.delete(key, &of_write).await.map_err(failed)?, None),
         (when, action) => {
-            let changed = change(client, (keyspace, key), when, action, (&of_write, &of_read)).await?;
+            let changed =
+                change(client, (keyspace, key), when, action, (&of_write, &of_read, parameters.timeout)).await?;
             (Written { context: changed.context, receipt: changed.receipt, versions: 1 }, changed.value)
         }
     };
