@@ -39,6 +39,11 @@ pub enum Event {
         ticket: Ticket,
         peer: PeerShard,
     },
+    /// A write that this shard has forwarded was not sent, because no link to the peer could be opened.
+    NotForwarded {
+        ticket: Ticket,
+        peer: PeerShard,
+    },
     /// The answer to an [`crate::Effect::Load`]. Each load gets one, even if the disk fails.
     Loaded {
         ticket: Ticket,

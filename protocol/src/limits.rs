@@ -80,12 +80,16 @@ pub const HELD_WRITES_POLL: Duration = Duration::from_millis(5);
 /// A peer shard counts as silent if it has sent nothing for this long after a request. A write whose
 /// quorum needs that peer is held, which loses nothing: its copy would wait behind that request.
 pub const PEER_SILENT_AFTER: Duration = Duration::from_millis(100);
+/// A peer shard also counts as silent if it has answered none of its copies for this long, whatever else it sends. A disk
+/// that takes as long counts as stalled.
+pub const COPIES_IGNORED_AFTER: Duration = Duration::from_secs(1);
 /// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// The first pause before a write is sent again to replicas that have answered in another epoch. It doubles each time.
 pub const EPOCH_RETRY_AFTER: Duration = Duration::from_millis(2);
-/// How often a write is sent again to replicas that answer in another epoch. The pauses add up to one second, in which
-/// a node that has heard of a new epoch fetches it and saves it on its disk.
+/// How often a write is sent again to replicas that answer in another epoch, before it asks fallbacks. The pauses add
+/// up to one second, in which a node that has heard of a new epoch fetches it and saves it on its disk. A write without
+/// fallbacks goes on until its deadline, at the longest of these pauses.
 pub const EPOCH_RETRIES_MAX: u8 = 9;
 /// Timeout of an inspection of a key. It is short because an operator waits.
 pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
@@ -142,6 +146,14 @@ pub const WRITE_OVERDUE_AFTER: Duration = Duration::from_millis(50);
 pub const UNANSWERED_GROUPS_MAX: usize = 256;
 /// The budget for hedged reads: one in this many reads may ask extra replicas when it is slow.
 pub const READS_PER_HEDGE: u32 = 20;
+/// The time after which a request stops waiting for one replica while another one is in time: a get is hedged without
+/// the budget, and a write that has had no effect is passed on. It is far above the latency of a healthy disk.
+pub const REQUEST_STUCK_AFTER: Duration = Duration::from_millis(100);
+/// How long a stopping shard waits for its peers to confirm that they forward no more writes to it. Hung peers and those
+/// of earlier versions never confirm.
+pub const STOP_NOTICE_WITHIN: Duration = Duration::from_millis(500);
+/// How long a peer that is stopping is asked last, unless its link reports a change first. Each refusal renews it.
+pub const STOPPING_PEER_AVOIDED_FOR: Duration = Duration::from_secs(10);
 /// The burst size of the hedging budget: the number of reads that may hedge at once after a quiet time.
 pub const READ_HEDGES_SAVED_MAX: u32 = 10;
 /// How often a coordinator forgets the unanswered requests of a peer that does answer, because they may be lost.

@@ -247,6 +247,12 @@ pub enum Planted {
     CoverCountsWithoutOwnCopy,
     /// Planted bug: a replica answers that a cursor covers a key without checking that the cursor is valid.
     CoverIgnoresLineage,
+    /// Planted bug: a get that waits for a hung disk is hedged only from the budget.
+    StuckGetNeedsBudget,
+    /// Planted bug: a write that has had no effect waits for its coordinator's disk until its deadline.
+    WriteWaitsForOwnDisk,
+    /// Planted bug: a shard goes on forwarding writes to a peer that is stopping.
+    StoppingPeerStillChosen,
     /// Planted bug: a replica overwrites a cold key without a look-up, however old the new version is.
     FloorIgnored,
     /// Planted bug: the floor for overwrites stays below the objects of a fill.

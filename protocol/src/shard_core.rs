@@ -18,6 +18,7 @@ use crate::coordinator::late_replicas::LateReplicas;
 use crate::coordinator::shard_clock::ShardClock;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::shedding::Shedding;
+use crate::coordinator::stop_notice::StopNotice;
 use crate::coordinator::{answers, flow, forward, key_inspection, key_list, register, wake, write_back};
 use crate::effect::{Effect, Effects};
 use crate::event::{ClientRequest, Event, LoadResult};
@@ -83,6 +84,7 @@ impl ShardCore {
             stats: Stats::default(),
             is_overloaded: false,
             is_stopping: false,
+            stop_notice: StopNotice::default(),
         };
         ShardCore { operations: InFlight::new(boot.salt), state }
     }
@@ -108,6 +110,7 @@ impl ShardCore {
             Event::Changes(request) => crate::watch::begin(*request, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
             Event::PeerTooOld { ticket, peer } => answers::peer_too_old(ticket, peer, operations, cx),
+            Event::NotForwarded { ticket, peer } => forward::not_sent(ticket, peer, operations, cx),
             Event::Loaded { ticket, found } => answers::loaded(ticket, found, operations, cx),
             Event::Scanned { ticket, page } => {
                 answers::scanned(ticket, page, operations, cx);
@@ -135,6 +138,7 @@ impl ShardCore {
                 }
                 if is_news && !is_up {
                     cx.state.late.on_link_down(peer);
+                    cx.state.stop_notice.forget(peer);
                     wake::link_down(peer, shards, operations, cx);
                     cx.state.repair.on_link_down(peer, shards, now.instant);
                 } else if is_news {
@@ -394,6 +398,24 @@ impl ShardCore {
         self.state.is_stopping = true;
     }
 
+    /// After [`ShardCore::stop`], asks the peers to forward no more writes to this shard. It does so once.
+    pub fn announce_stop(&mut self, now: Now, effects: &mut Effects) {
+        if !self.state.is_stopping || self.state.stop_notice.is_sent() {
+            return;
+        }
+        let cx = &mut Context { now, state: &mut self.state, effects };
+        let peers: Vec<PeerShard> = cx.state.members.reach().peers().collect();
+        for peer in &peers {
+            cx.send_back(*peer, PeerMessage::Stopping);
+        }
+        cx.state.stop_notice.on_sent(peers, now.instant);
+    }
+
+    /// True if the links may close: the peers have stopped forwarding writes, and have the replies to earlier ones.
+    pub fn has_released_peers(&self, now: Instant) -> bool {
+        self.state.stop_notice.is_over(now) && !self.operations.has_forwarded_writes()
+    }
+
     /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the CPU core
     /// is busy.
     pub fn set_load(&mut self, busy_percent: u8) {
@@ -505,7 +527,12 @@ fn deliver(
             answers::replicated(ticket, (peer, epoch), outcome, operations, cx)
         }
         PeerMessage::Fetched { ticket, answer } => answers::fetched(ticket, (peer, epoch), answer, operations, cx),
-        PeerMessage::Forwarded { ticket, reply } => forward::answered(ticket, peer.node, reply, operations, cx),
+        PeerMessage::Forwarded { ticket, reply } => forward::answered(ticket, peer, reply, operations, cx),
+        PeerMessage::Stopping => {
+            cx.state.late.on_stopping(peer, cx.now.instant);
+            cx.send_back(peer, PeerMessage::StoppingNoted);
+        }
+        PeerMessage::StoppingNoted => cx.state.stop_notice.forget(peer),
         PeerMessage::RegRead { ticket, key, is_whole } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);
         }

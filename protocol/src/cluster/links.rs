@@ -72,6 +72,8 @@ pub enum LinkAction {
     Drain { link: Ticket },
     /// Close the link immediately, without flushing. The state machine has already forgotten the link.
     Break { link: Ticket },
+    /// The forwarded write of `ticket` has waited for a link that was never opened, so it has had no effect.
+    NotForwarded { ticket: Ticket, peer: PeerShard },
     Changed {
         peer: PeerShard,
         /// The last known number of shards of the peer's node.

@@ -11,18 +11,19 @@ use super::clock_skew::ClockSkew;
 use super::counted_cover::CountedCover;
 use super::durability::{Durability, Waiter};
 use super::flow::state::Flow;
-use super::late_replicas::{LateRank, LateReplicas};
+use super::late_replicas::{LateRank, LateReplicas, stuck_at};
 use super::plan::Plan;
 use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use super::shard_clock::ShardClock;
 use super::sharing::Sharing;
 use super::shedding::Shedding;
+use super::stop_notice::StopNotice;
 use super::write_back::operation::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::hot_keys::HotKeys;
 use crate::key_list::messages::KeyAnswer;
-use crate::limits::BUSY_RETRY_AFTER;
+use crate::limits::{BUSY_RETRY_AFTER, HEDGE_DELAY_MIN};
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
@@ -77,6 +78,7 @@ pub(crate) struct CoreState {
     /// True while the store cannot keep up with writes. New writes are then refused.
     pub(crate) is_overloaded: bool,
     pub(crate) is_stopping: bool,
+    pub(crate) stop_notice: StopNotice,
 }
 
 #[derive(Debug)]
@@ -123,6 +125,28 @@ impl Context<'_> {
             }
         }
         best.map(|(_, place)| place)
+    }
+
+    /// How late the node at index `place` of the plan's preference list is. That may be this node's own disk.
+    pub(crate) fn rank_at(&self, plan: &Plan, place: usize) -> LateRank {
+        let (late, now) = (&self.state.late, self.now.instant);
+        self.peer_at(plan, place).map_or_else(|| late.rank_of_own(now), |peer| late.rank_of(peer, now))
+    }
+
+    /// True if a get that began at `begun` is stuck at one replica while the one at `next` is not. It then needs no
+    /// budget to hedge: the hedges of other gets may keep that empty, and a hung disk does not make its node silent.
+    pub(crate) fn is_get_stuck(&self, plan: &Plan, begun: Instant, next: usize) -> bool {
+        stuck_at(begun, plan.deadline) <= self.now.instant
+            && self.rank_at(plan, next).is_far_below(self.now.instant - begun)
+            && !is_planted(Planted::StuckGetNeedsBudget)
+    }
+
+    /// When a get that the budget has denied its hedge tries again: after twice the time, because the useful hedges of
+    /// other gets refill the budget, or when it counts as stuck.
+    pub(crate) fn next_hedge_at(&self, plan: &Plan, begun: Instant) -> Instant {
+        let (now, stuck_at) = (self.now.instant, stuck_at(begun, plan.deadline));
+        let again = now + (now - begun).max(HEDGE_DELAY_MIN);
+        again.min(if now < stuck_at { stuck_at } else { plan.deadline })
     }
 
     /// Sends `message` to a peer's shard, tagged with the current topology epoch.

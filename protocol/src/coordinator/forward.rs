@@ -1,6 +1,10 @@
 //! Forwards a write from a node that has no usable copy of the key. The target is the least late reachable replica. If there
 //! is none and a sloppy quorum is allowed, the target is the first fallback node, which may be this node.
 //!
+//! A replica whose own disk holds a write up *passes it on* in the same way, but only to replicas that are in time. If
+//! they refuse it, it comes back and waits for the disk. If all disks are slow, the unanswered write soon makes each
+//! replica overdue for the one that sent it, so it does not circle.
+//!
 //! ```text
 //! forwarded ──reply──► passed on to the client
 //!    │ ╲──refused for a reason of that node──► forwarded to the next
@@ -20,10 +24,11 @@ use super::context::Context;
 use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
 use super::progress::Progress;
+use super::put::operation::WhenStuck;
 use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use super::{put, start_over};
-use crate::node::NodeId;
+use crate::node::PeerShard;
 use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
@@ -32,29 +37,39 @@ use operation::{Forward, ForwardTarget};
 /// Forwards the write `request` to a node that can coordinate it, or refuses the request.
 pub(crate) fn start(
     requester: Requester,
-    mut request: DataRequest,
+    request: DataRequest,
     plan: Plan,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let origin = match requester {
-        Requester::Client(origin) if plan.is_possible(cx) => origin,
+    match requester {
+        Requester::Client(_) if plan.is_possible(cx) => {}
         Requester::Client(_) => return cx.refuse(requester, Refusal::NotEnoughReplicas),
-        // A peer forwarded this write, unaware that this replica is still repairing lost data. Refuse it, because a
-        // write is never forwarded twice.
+        // A peer forwarded this write, unaware that this replica is still repairing lost data. Refuse it, so that
+        // the peer chooses another one.
         Requester::Peer { .. } if plan.is_recovering => return cx.refuse(requester, Refusal::Unreadable),
         Requester::Peer { .. } => return stand_in(requester, request, plan, operations, cx),
         Requester::KeyList { .. } | Requester::Watcher(_) => unreachable!("lists and watches forward no write"),
-    };
+    }
     if !operations.has_room_for_write(request.payload_bytes()) {
         return cx.refuse(requester, Refusal::Busy);
     }
     if plan.options.is_ttl_absolute && cx.state.clock_skew.is_ours_off(cx.now) {
         return cx.refuse(requester, Refusal::ClockSkew);
     }
-    *request.options_mut() = plan.lifetime.for_peer(plan.options, cx.now.wall);
-    let (deadline, target) = (plan.deadline, cx.state.members.view().me);
-    let forward = Forward { origin, request, plan, tried: ReplicaSet::NONE, target, begun: cx.now.instant };
+    begin(Forward::new(requester, request, plan, ReplicaSet::NONE, cx), operations, cx);
+}
+
+/// Turns the waiting put of `ticket` into a forwarded write, which goes to none of the replicas in `passed_over`.
+pub(crate) fn pass_on(ticket: Ticket, passed_over: ReplicaSet, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Put(put)) = operations.remove(ticket) else { return };
+    let plan = put.plan.clone();
+    let (requesters, request) = put.into_request().expect("only a write that has had no effect is passed on");
+    begin(Forward::new(requesters[0], request, plan, passed_over, cx), operations, cx);
+}
+
+fn begin(forward: Forward, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let deadline = forward.plan.deadline;
     let ticket = operations.insert(Operation::Forward(forward), Some(deadline));
     forward_to_next(ticket, Refusal::NotEnoughReplicas, operations, cx);
 }
@@ -65,17 +80,20 @@ fn forward_to_next(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, 
     match forward.next(ticket, cx) {
         ForwardTarget::Peer => {}
         ForwardTarget::Here => {
-            let Some(Operation::Forward(Forward { origin, request, plan, .. })) = operations.remove(ticket) else {
+            let Some(Operation::Forward(Forward { requester, request, plan, .. })) = operations.remove(ticket) else {
                 return;
             };
-            stand_in(Requester::Client(origin), request, plan, operations, cx);
+            match plan.me {
+                Some(_) => put::start(requester, request, plan, WhenStuck::Waits, operations, cx),
+                None => stand_in(requester, request, plan, operations, cx),
+            }
         }
         ForwardTarget::Nobody => {
             // `Unreadable` describes the failure of one replica. If the key has several replicas, report
             // `NotEnoughReplicas` instead.
             let is_one_of_many = refusal == Refusal::Unreadable && 1 < forward.plan.quorum.copies();
             let refusal = if is_one_of_many { Refusal::NotEnoughReplicas } else { refusal };
-            cx.refuse(Requester::Client(forward.origin), refusal);
+            cx.refuse(forward.requester, forward.shared_refusal.unwrap_or(refusal));
             operations.settle(ticket, Progress::Settled);
         }
     }
@@ -96,12 +114,12 @@ fn stand_in(
     }
     plan.quorum.add_fallback(place);
     plan.me = u8::try_from(place).ok();
-    put::start(requester, request, plan, operations, cx);
+    put::start(requester, request, plan, WhenStuck::Waits, operations, cx);
 }
 
 pub(crate) fn answered(
     ticket: Ticket,
-    from: NodeId,
+    from: PeerShard,
     reply: DataReply,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
@@ -110,19 +128,36 @@ pub(crate) fn answered(
         cx.state.stats.late_answers += 1;
         return;
     };
-    if from != forward.target {
+    if from.node != forward.target {
         return; // An earlier target repeats its refusal.
     }
     if let DataReply::Refused { refusal, .. } = reply {
+        if refusal == Refusal::Stopping {
+            cx.state.late.on_stopping(from, cx.now.instant);
+        }
         if forward.plan.epoch != cx.state.members.view().epoch {
             return start_over(ticket, operations, cx);
         }
-        if is_specific_to_node(refusal) {
+        let may_be_shared = matches!(refusal, Refusal::Busy | Refusal::NotEnoughReplicas);
+        if may_be_shared {
+            forward.shared_refusal.get_or_insert(refusal);
+        }
+        if may_be_shared || is_specific_to_node(refusal) || forward.is_passed_on() {
             return forward_to_next(ticket, refusal, operations, cx);
         }
     }
-    cx.answer_after(forward.begun, Some(forward.begun), Requester::Client(forward.origin), reply);
+    cx.answer_after(forward.begun, Some(forward.begun), forward.requester, reply);
     operations.settle(ticket, Progress::Settled);
+}
+
+/// Handles a forwarded write that never left this node, because no link to `peer` could be opened.
+pub(crate) fn not_sent(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::Forward(forward)) = operations.get_mut(ticket) else { return };
+    match forward.plan.epoch == cx.state.members.view().epoch {
+        _ if peer.node != forward.target => {}
+        true => forward_to_next(ticket, Refusal::NotEnoughReplicas, operations, cx),
+        false => start_over(ticket, operations, cx),
+    }
 }
 
 /// True if the refusal is specific to the refusing node, so that another node may accept the write.

@@ -196,6 +196,31 @@ impl InFlight {
         }
     }
 
+    /// True if a write that a peer has forwarded has no reply yet.
+    pub(crate) fn has_forwarded_writes(&self) -> bool {
+        self.tickets().filter_map(|ticket| self.operations.get(ticket)).any(|operation| match operation {
+            Operation::Put(put) => put.is_awaited_by_peer(),
+            Operation::Held(held) => held.requester.is_peer(),
+            Operation::Forward(forward) => forward.requester.is_peer(),
+            Operation::Get(_)
+            | Operation::ServeFetch(_)
+            | Operation::Merge(_)
+            | Operation::KeyLoad(_)
+            | Operation::Pull(_)
+            | Operation::StoreScan(_)
+            | Operation::ReadRepair(_)
+            | Operation::KeyInspection(_)
+            | Operation::KeyList(_)
+            | Operation::KeyScan(_)
+            | Operation::Register(_)
+            | Operation::Outstanding(_)
+            | Operation::Voting(_)
+            | Operation::WriteBack(_)
+            | Operation::WatchLoad(_)
+            | Operation::FeedScan(_) => false,
+        })
+    }
+
     /// Is there capacity for another request? Operations that have replied do not count.
     #[inline]
     pub(crate) fn has_room(&self) -> bool {

@@ -1,11 +1,14 @@
 //! Tracks which replicas are late with their answers, so that a coordinator asks them last.
 //!
-//! [`crate::lateness`] has the rules. This module applies them to the shards of peers and to the shard's own disk.
+//! [`crate::lateness`] has the rules. This module applies them to the shards of peers and to the shard's own disk. A peer
+//! that is stopping counts as later than all others.
 
 use core::time::Duration;
 
 use crate::lateness::{Awaited, HedgePolicy, Lateness};
-use crate::limits::{LATENESS_RECOUNT_INTERVAL, OWN_DISK_AVOIDED_MAX, PEER_WAIT_MAX};
+use crate::limits::{
+    LATENESS_RECOUNT_INTERVAL, OWN_DISK_AVOIDED_MAX, PEER_WAIT_MAX, REQUEST_STUCK_AFTER, STOPPING_PEER_AVOIDED_FOR,
+};
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -30,6 +33,8 @@ struct Peer {
     shard: PeerShard,
     lateness: Lateness,
     recounted_at: Instant,
+    /// Until when the peer counts as stopping.
+    stopping_until: Instant,
 }
 
 impl Default for LateReplicas {
@@ -51,11 +56,7 @@ impl LateReplicas {
             | PeerMessage::RegAccept { .. } => Awaited::Write,
             _ => return,
         };
-        let index = self.find(to).unwrap_or_else(|index| {
-            self.peers.insert(index, Peer { shard: to, lateness: Lateness::default(), recounted_at: now });
-            index
-        });
-        self.peers[index].lateness.on_request(kind, now);
+        self.peer_mut(to, now).lateness.on_request(kind, now);
     }
 
     /// Records a message from a peer, if it answers a request that [`LateReplicas::on_sent`] has recorded.
@@ -73,6 +74,13 @@ impl LateReplicas {
         if LATENESS_RECOUNT_INTERVAL <= now - peer.recounted_at {
             peer.recounted_at = now;
             peer.lateness.clear();
+        }
+    }
+
+    /// Records that a peer has announced its stop, or has refused a request for that reason.
+    pub(crate) fn on_stopping(&mut self, peer: PeerShard, now: Instant) {
+        if !is_planted(Planted::StoppingPeerStillChosen) {
+            self.peer_mut(peer, now).stopping_until = now + STOPPING_PEER_AVOIDED_FOR;
         }
     }
 
@@ -108,11 +116,23 @@ impl LateReplicas {
     #[inline]
     pub(crate) fn rank_of(&self, peer: PeerShard, now: Instant) -> LateRank {
         let Ok(index) = self.find(peer) else { return LateRank::IN_TIME };
-        match self.peers[index].lateness.overdue_by(now, self.hedging.delay()) {
+        let peer = &self.peers[index];
+        match peer.lateness.overdue_by(now, self.hedging.delay()) {
+            _ if now < peer.stopping_until => LateRank::STOPPING,
             // A peer answers each request within this time, so the request or its answer was lost.
             overdue if PEER_WAIT_MAX < overdue => LateRank::IN_TIME,
             overdue => LateRank::of(overdue),
         }
+    }
+
+    #[inline]
+    fn peer_mut(&mut self, shard: PeerShard, now: Instant) -> &mut Peer {
+        let index = self.find(shard).unwrap_or_else(|index| {
+            let peer = Peer { shard, lateness: Lateness::default(), recounted_at: now, stopping_until: Instant(0) };
+            self.peers.insert(index, peer);
+            index
+        });
+        &mut self.peers[index]
     }
 
     #[inline]
@@ -123,6 +143,13 @@ impl LateReplicas {
 
 impl LateRank {
     pub(crate) const IN_TIME: LateRank = LateRank(0);
+    pub(crate) const STOPPING: LateRank = LateRank(u32::MAX);
+
+    /// True if a replica of this rank is far less late than a request that has waited for `waited`. In an overloaded
+    /// cluster none is, so requests that go elsewhere for this reason add no load there.
+    pub(crate) fn is_far_below(self, waited: Duration) -> bool {
+        self < LateRank::of(waited / 4)
+    }
 
     #[inline]
     fn of(overdue: Duration) -> LateRank {
@@ -131,4 +158,9 @@ impl LateRank {
             false => LateRank(1 + (overdue.as_millis() + 1).ilog2()),
         }
     }
+}
+
+/// When a request that began at `begun` counts as stuck. It then has at least half of its time left.
+pub(crate) fn stuck_at(begun: Instant, deadline: Instant) -> Instant {
+    begun + REQUEST_STUCK_AFTER.min((deadline - begun) / 2)
 }

@@ -30,6 +30,7 @@ pub(crate) mod requester;
 pub(crate) mod shard_clock;
 pub(crate) mod sharing;
 pub(crate) mod shedding;
+pub(crate) mod stop_notice;
 pub(crate) mod wake;
 pub(crate) mod write_back;
 
@@ -47,6 +48,7 @@ use crate::wire::request::{DataRequest, Level, QuorumKind, RequestOptions};
 use context::Context;
 use in_flight::{InFlight, Operation};
 use plan::{Access, Plan};
+use put::operation::WhenStuck;
 use requester::Requester;
 
 /// Starts a client's request.
@@ -229,7 +231,9 @@ fn dispatch(requester: Requester, request: DataRequest, plan: Plan, operations: 
         DataRequest::Put { .. } | DataRequest::Delete { .. } if plan.me.is_none() => {
             forward::start(requester, request, plan, operations, cx);
         }
-        DataRequest::Put { .. } | DataRequest::Delete { .. } => put::start(requester, request, plan, operations, cx),
+        DataRequest::Put { .. } | DataRequest::Delete { .. } => {
+            put::start(requester, request, plan, WhenStuck::PassesOn, operations, cx);
+        }
     }
 }
 

@@ -9,11 +9,14 @@
 //! A write first waits for earlier writes of its key, for the stored object and for a timestamp, as far as needed. It
 //! replies once W of the N replicas have stored it durably, and then waits for the others until its deadline.
 //!
+//! A write that is still waiting after [`crate::limits::REQUEST_STUCK_AFTER`] is passed on to another replica, if one is
+//! in time ([`super::forward::pass_on`]).
+//!
 //! Before the append the write has had no effect, and a refusal guarantees that. After the append, the write either
 //! gets W acknowledgements or has an unknown outcome. A delete is a put of a tombstone.
 //!
-//! A replica in another epoch does not count, and one that flow control has left behind may get no copy. If the quorum
-//! needs such a replica, the write is sent to it later ([`resend`]).
+//! A replica in another epoch does not count, a busy one refuses its copy, and one that flow control has left behind may
+//! get none. If the quorum needs such a replica, the write is sent to it later ([`resend`]).
 //!
 //! In a sloppy quorum one fallback node may stand in for each missing copy. A write that a fallback coordinates is
 //! reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply which
@@ -25,6 +28,7 @@ mod version;
 
 use super::context::Context;
 use super::in_flight::{InFlight, Operation};
+use super::late_replicas::stuck_at;
 use super::plan::{Access, Plan};
 use super::requester::Requester;
 use crate::causality::decode_context;
@@ -33,7 +37,7 @@ use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
-use operation::{Put, PutStage};
+use operation::{Put, PutStage, WhenStuck};
 use resend::Resend;
 use version::check_possible;
 
@@ -42,6 +46,7 @@ pub(crate) fn start(
     requester: Requester,
     request: DataRequest,
     plan: Plan,
+    when_stuck: WhenStuck,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
@@ -78,10 +83,17 @@ pub(crate) fn start(
                 key,
                 stage: PutStage::Waiting { context, seen, value },
                 resend: Resend::default(),
+                when_stuck,
             };
             let wake = put.next_wake(cx);
             let ticket = operations.insert(Operation::Put(put), Some(wake));
             key_queue::begin(ticket, operations, cx);
+            if let Some(Operation::Put(put)) = operations.get_mut(ticket)
+                && put.is_waiting()
+            {
+                let stuck_at = stuck_at(cx.now.instant, put.plan.deadline);
+                operations.wake_at(ticket, wake.min(stuck_at));
+            }
         }
     }
 }
@@ -93,7 +105,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.state, cx.now) else {
         return cx.answer(requester, DataReply::Unknown { receipt: plan.receipt() });
     };
-    let put = Put { requester, plan, key, stage, resend: Resend::default() };
+    let put = Put { requester, plan, key, stage, resend: Resend::default(), when_stuck: WhenStuck::Waits };
     let wake = put.next_wake(cx);
     let ticket = operations.insert(Operation::Put(put), Some(wake));
     if let Some(Operation::Put(put)) = operations.get_mut(ticket) {

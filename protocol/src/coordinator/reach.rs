@@ -2,7 +2,7 @@
 
 use core::num::NonZeroU16;
 
-use crate::node::{NodeId, PeerShard};
+use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ring::{VNode, shard_of};
 
 /// The reachability of the shards of all known nodes, sorted by node id.
@@ -55,6 +55,14 @@ impl Reach {
         place.is_ok_and(|place| self.nodes[place].is_up.iter().all(|is_up| *is_up))
     }
 
+    /// All reachable shards.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = PeerShard> {
+        self.nodes.iter().flat_map(|node| {
+            let reachable = (0..node.shards.get()).filter(|shard| node.is_up[usize::from(*shard)]);
+            reachable.map(|shard| PeerShard { node: node.id, shard: ShardIndex(shard) })
+        })
+    }
+
     /// The shard that owns `vnode` on node `id`, if that shard is reachable.
     #[inline]
     pub(crate) fn owner(&self, id: NodeId, vnode: VNode) -> Option<PeerShard> {
@@ -68,7 +76,6 @@ impl Reach {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::ShardIndex;
 
     #[test]
     fn one_frozen_core_takes_its_own_vnodes_out_of_reach_and_no_others() {

@@ -57,7 +57,7 @@ use super::quorum::Quorum;
 use super::replica_set::ReplicaSet;
 use super::requester::Requester;
 use crate::causality::Ballot;
-use crate::limits::{HEDGE_DELAY_MIN, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
+use crate::limits::{REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
 use crate::register::record::Version;
 use crate::register::table::RegisterWork;
 use crate::ring::ObjectKey;
@@ -182,7 +182,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     if is_slow {
         register.silent = register.plan.quorum.silent(register.plan.quorum.replicas());
     }
-    let is_stuck = is_slow && is_any_silent(&register.plan, register.silent, cx);
+    let is_stuck = is_slow && is_read_stuck(register, cx);
     let (has_turn, wake) = (register.has_turn, register.wake());
     operations.wake_at(ticket, wake);
     if has_turn && is_attempt_over {
@@ -193,11 +193,17 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     } else if let Some(register) = get_mut(ticket, operations) {
         register.silent = ReplicaSet::NONE;
         if is_slow {
-            // The useful hedges of other gets refill the budget, so try again after twice the time.
-            let again = now + (now - register.bid_at).max(HEDGE_DELAY_MIN);
+            let again = cx.next_hedge_at(&register.plan, register.bid_at);
             operations.wake_at(ticket, wake.min(again));
         }
     }
+}
+
+/// True if the first round of a read needs no budget to ask all replicas. Those that it has not asked count as failed.
+fn is_read_stuck(register: &Register, cx: &mut Context<'_>) -> bool {
+    let plan = &register.plan;
+    is_any_silent(plan, register.silent, cx)
+        || cx.least_late(plan, plan.quorum.failed()).is_some_and(|next| cx.is_get_stuck(plan, register.bid_at, next))
 }
 
 /// Begins a new attempt after a view change. Promises and acceptances of the old epoch do not count.

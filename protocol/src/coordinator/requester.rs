@@ -19,6 +19,10 @@ pub(crate) enum Requester {
 }
 
 impl Requester {
+    pub(crate) fn is_peer(self) -> bool {
+        matches!(self, Requester::Peer { .. })
+    }
+
     pub(crate) fn is_watcher(self) -> bool {
         matches!(self, Requester::Watcher(_))
     }

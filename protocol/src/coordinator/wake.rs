@@ -12,7 +12,7 @@ use super::durability::Waiter;
 use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
 use super::progress::Progress;
-use super::{flow, key_list, put, register, start_over};
+use super::{flow, forward, key_list, put, register, start_over};
 use crate::event::DiskState;
 use crate::key_queue;
 use crate::node::PeerShard;
@@ -188,6 +188,9 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             progress
         }
         Some(Operation::Put(put)) => {
+            if let Some(passed_over) = put.passed_over(cx) {
+                return forward::pass_on(ticket, passed_over, operations, cx);
+            }
             let (progress, next) = put.woken(ticket, cx);
             operations.wake_at(ticket, next);
             progress

@@ -71,6 +71,9 @@ numbered! {
         /// A node's answer to the peer message `Call`. Available since peer protocol version 2.
         Called = 0x8a,
         Quotas = 0x8c,
+        /// Since peer version 6: the opcode of [`crate::wire::peer::PeerMessage::Stopping`].
+        Stopping = 0x8d,
+        StoppingNoted = 0x8e,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Replicate`].
         Replicate = 0x90,
         Replicated = 0x91,

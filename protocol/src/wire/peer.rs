@@ -206,6 +206,10 @@ pub enum PeerMessage {
     /// Tells the receiver that the sender could not reach it for a while. The receiver may have missed writes, so it
     /// should repair its data from the other replicas.
     Missed,
+    /// Tells the receiver that the sender is about to stop, so that it forwards its writes elsewhere.
+    Stopping,
+    /// The answer to `Stopping`.
+    StoppingNoted,
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive,
     /// Gossip about the members' states, exchanged between the first shards of two nodes.
@@ -257,6 +261,7 @@ impl PeerMessage {
             | PeerMessage::Records { .. } => PeerVersion::Four,
             PeerMessage::Fetched { answer: FetchAnswer::Covered | FetchAnswer::Checked(_), .. }
             | PeerMessage::Quotas { .. } => PeerVersion::Five,
+            PeerMessage::Stopping | PeerMessage::StoppingNoted => PeerVersion::Six,
             _ => PeerVersion::One,
         }
     }
@@ -290,6 +295,8 @@ impl PeerMessage {
             | PeerMessage::Records { .. }
             | PeerMessage::PullRefused { .. }
             | PeerMessage::Missed
+            | PeerMessage::Stopping
+            | PeerMessage::StoppingNoted
             | PeerMessage::Alive
             | PeerMessage::Gossip { .. }
             | PeerMessage::Agree { .. }

@@ -169,6 +169,8 @@ messages! {
     Gossip { gossip }
     Agree { word }
     Missed {}
+    Stopping {}
+    StoppingNoted {}
     Replicate { ticket, key, object }
     Replicated { ticket, outcome }
     Fetch { ticket, digest_only, key; cover }

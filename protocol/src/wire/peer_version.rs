@@ -17,13 +17,15 @@ numbered! {
         Four = 4,
         /// Adds the coordinator's repair cursor to a fetch, the answers to it, and the reports for quotas.
         Five = 5,
+        /// Adds the notice of a stop, and its confirmation.
+        Six = 6,
     }
 }
 
 impl PeerVersion {
     /// The lowest version that this code supports.
     pub const LOWEST: PeerVersion = PeerVersion::One;
-    pub const HIGHEST: PeerVersion = PeerVersion::Five;
+    pub const HIGHEST: PeerVersion = PeerVersion::Six;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {

@@ -62,9 +62,13 @@ fn play_all() -> (usize, Vec<String>) {
 #[cfg(feature = "planted")]
 fn planted_bugs_about_late_peers_fail_a_scenario() {
     use rondo_protocol::planted::{Planted, plant};
-    for bug in
-        [Planted::OverdueAskedFirst, Planted::OverdueOutlivesLink, Planted::WindowOutlivesLink, Planted::SilenceIgnored]
-    {
+    for bug in [
+        Planted::OverdueAskedFirst,
+        Planted::OverdueOutlivesLink,
+        Planted::WindowOutlivesLink,
+        Planted::SilenceIgnored,
+        Planted::StuckGetNeedsBudget,
+    ] {
         plant(Some(bug));
         assert!(!play_all().1.is_empty(), "{bug:?} is not noticed");
     }

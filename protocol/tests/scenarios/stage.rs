@@ -17,6 +17,8 @@
 //! n2 clock +600 | n2 epoch 2        of what n2 says from now on
 //! n2 replicated k[@1] ok|Busy       answers the last (or first) replicate of k to n2
 //! n2 fetched k nothing|digest <object>|<object>|Busy     n2 forwarded k <object>|Busy
+//! announce stop | peers awaited|released | n2 notes stop | n2 stops      the notice of a stop, from both sides
+//! n2 never got k                    the last forwarded write of k was not sent
 //! n2 finds k behind n3              a read of n2 has found this replica behind
 //! n2 asks fetch|fetch-digest|replicate k [<object>]      n2 asks put k v=1 w=2
 //! quietly 3 client ...              three times, effects not looked at
@@ -185,6 +187,22 @@ impl Stage {
             ["stop"] => {
                 self.core()?.stop();
                 Ok(())
+            }
+            ["announce", "stop"] => {
+                let (now, mut effects) = (self.now, core::mem::take(&mut self.effects));
+                self.core()?.announce_stop(now, &mut effects);
+                self.take_in(effects)
+            }
+            ["peers", state @ ("released" | "awaited")] => {
+                let now = self.now.instant;
+                let is_right = self.core()?.has_released_peers(now) == (state == "released");
+                if is_right { Ok(()) } else { Err("they are not".to_owned()) }
+            }
+            [node, "stops"] => self.send_message(node, PeerMessage::Stopping),
+            [node, "notes", "stop"] => self.send_message(node, PeerMessage::StoppingNoted),
+            [node, "never", "got", key] => {
+                let (ticket, peer) = (self.ticket(node, key)?, support::peer(NodeId::of_name(node)));
+                self.deliver(Event::NotForwarded { ticket, peer })
             }
             ["link", peer, state] => match peer.split_once('/') {
                 Some((node, shard)) => {

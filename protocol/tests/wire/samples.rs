@@ -601,6 +601,11 @@ pub fn peer_samples() -> Vec<Sample> {
     let later = peer_messages_2().into_iter().map(|message| (PeerVersion::Two, message));
     let latest = peer_messages_4().into_iter().map(|message| (PeerVersion::Four, message));
     let latest = latest.chain(peer_messages_5().into_iter().map(|message| (PeerVersion::Five, message)));
+    let stopping = [
+        ("stopping", "STOPPING", PeerMessage::Stopping),
+        ("stopping_noted", "STOPPING_NOTED", PeerMessage::StoppingNoted),
+    ];
+    let latest = latest.chain(stopping.map(|message| (PeerVersion::Six, message)));
     for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));

@@ -127,7 +127,7 @@ impl Reactor {
                     socket.shutdown();
                 }
             }
-            LinkAction::Changed { .. } => {} // The driver has told the core.
+            LinkAction::NotForwarded { .. } | LinkAction::Changed { .. } => {} // The driver has told the core.
         }
     }
 

@@ -91,6 +91,9 @@ impl Reactor {
         if self.driver.phase() >= ShardPhase::Draining {
             self.clients.send_cluster_clients_away(now);
             self.watch.set_in_flight(self.unanswered());
+            if self.driver.core().has_released_peers(now) {
+                self.watch.set_draining();
+            }
         }
         if self.driver.phase() == ShardPhase::Stopping {
             // Each tick, because a connection may have had a request in progress at the tick before.
@@ -143,7 +146,6 @@ impl Reactor {
             ShardPhase::Stopping => self.driver.stop(),
         }
         self.report();
-        self.watch.set_draining();
     }
 
     /// Ends the current second if it has lasted that long, and logs its slow requests.

@@ -174,7 +174,8 @@ impl ShardWatch {
         Troubles(self.troubles.load(Ordering::Relaxed)).and(silent.into_iter().collect())
     }
 
-    /// Records that the shard is draining: it refuses new requests, so its count of unanswered requests can only fall.
+    /// Records that the shard is draining: it refuses new requests and owes its peers no reply to a forwarded write, so
+    /// its count of unanswered requests can only fall.
     pub(crate) fn set_draining(&self) {
         self.is_draining.store(true, Ordering::Release);
     }

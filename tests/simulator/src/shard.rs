@@ -307,7 +307,8 @@ impl SimShard {
             }
             LinkAction::Drain { link } => LinkCommand::Drain(link),
             LinkAction::Break { link } => LinkCommand::Break(link),
-            LinkAction::Changed { .. } => return, // The driver has notified the core.
+            // The driver has notified the core.
+            LinkAction::NotForwarded { .. } | LinkAction::Changed { .. } => return,
         };
         self.outbox.push(command);
     }

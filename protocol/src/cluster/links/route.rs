@@ -14,6 +14,7 @@ use crate::limits::{LINK_HEAD_START, LINK_IDLE_AFTER, LINK_PAUSE_MAX, LINK_PAUSE
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::ticket::Ticket;
+use crate::wire::peer::PeerMessage;
 
 #[derive(Debug)]
 pub(super) struct Route {
@@ -106,10 +107,16 @@ impl Route {
         if before == shards && shards.is_some() {
             return 0;
         }
+        let waiting = self.waiting.take();
+        // These come before the change of the link, which would end the writes as unknown.
+        for (_, message) in &waiting {
+            if let PeerMessage::Forward { ticket, .. } = message {
+                actions.push(LinkAction::NotForwarded { ticket: *ticket, peer });
+            }
+        }
         // If only the shard count has changed, report the new count without first reporting the peer as down.
         let change = |is_up| move |shards| LinkAction::Changed { peer, shards, is_up };
         actions.extend(shards.map(change(true)).or(before.map(change(false))));
-        let waiting = self.waiting.take();
         if waiting.iter().any(|(_, message)| is_notice(message)) {
             self.owes_notice.get_or_insert(self.used);
         }

@@ -78,6 +78,8 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::HintsHeld { .. }
         | PeerMessage::HintsTaken { .. }
         | PeerMessage::Missed
+        | PeerMessage::Stopping
+        | PeerMessage::StoppingNoted
         | PeerMessage::Alive => 0,
     }
 }

@@ -9,7 +9,7 @@ use crate::wire::request::DataRequest;
 /// A write that flow control has not started yet.
 #[derive(Debug)]
 pub(crate) struct HeldWrite {
-    pub(super) requester: Requester,
+    pub(crate) requester: Requester,
     pub(super) request: DataRequest,
     pub(super) arrived: Instant,
 }

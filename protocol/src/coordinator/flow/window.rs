@@ -11,8 +11,8 @@
 use std::collections::VecDeque;
 
 use crate::limits::{
-    LEFT_BEHIND_FOR, PEER_SILENT_AFTER, PEER_WAIT_MAX, WINDOW_BUSY_PAUSE, WINDOW_BYTES, WINDOW_CLOSED_MAX,
-    WINDOW_COPIES, WINDOW_COPIES_MAX,
+    COPIES_IGNORED_AFTER, LEFT_BEHIND_FOR, PEER_SILENT_AFTER, PEER_WAIT_MAX, WINDOW_BUSY_PAUSE, WINDOW_BYTES,
+    WINDOW_CLOSED_MAX, WINDOW_COPIES, WINDOW_COPIES_MAX,
 };
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -32,6 +32,8 @@ pub(super) struct Window {
     behind_until: Instant,
     /// When the first request after the peer's last message of any kind was sent.
     unheard_since: Option<Instant>,
+    /// When the peer last answered a copy.
+    answered_at: Instant,
     /// True if the peer lacks a copy, and has not been notified of that.
     pub(super) is_notice_owed: bool,
 }
@@ -68,6 +70,7 @@ impl Window {
             place => place.and_then(|place| self.copies.remove(place)),
         };
         self.bytes -= answered.map_or(0, |copy| copy.bytes);
+        self.answered_at = now;
         if is_busy {
             self.busy_until = now + WINDOW_BUSY_PAUSE;
         } else if self.busy_until <= now && self.copies.len() <= WINDOW_COPIES / 2 && self.bytes <= WINDOW_BYTES / 2 {
@@ -127,10 +130,12 @@ impl Window {
         now < self.behind_until
     }
 
-    /// True if the peer has sent nothing at all for [`PEER_SILENT_AFTER`] since it was sent a request.
+    /// True if the peer has sent nothing at all for [`PEER_SILENT_AFTER`] since it was sent a request, or has
+    /// answered none of its copies for [`COPIES_IGNORED_AFTER`]. A peer that does not receive still sends its own messages.
     #[inline]
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         self.unheard_since.is_some_and(|since| since + PEER_SILENT_AFTER <= now)
+            || self.copies.front().is_some_and(|oldest| oldest.sent.max(self.answered_at) + COPIES_IGNORED_AFTER <= now)
     }
 
     pub(super) fn copies(&self) -> usize {

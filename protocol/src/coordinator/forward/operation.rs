@@ -1,35 +1,56 @@
 //! The state of one forwarded write, and the choice of its next target.
 
 use crate::coordinator::context::Context;
+use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::progress::Progress;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::node::NodeId;
 use crate::now::Instant;
-use crate::ticket::{Origin, Ticket};
+use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
-use crate::wire::reply::DataReply;
+use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
 
 #[derive(Debug)]
 pub(crate) struct Forward {
-    pub(super) origin: Origin,
+    pub(crate) requester: Requester,
     pub(super) request: DataRequest,
     pub(crate) plan: Plan,
     pub(super) tried: ReplicaSet,
     pub(super) target: NodeId,
     pub(super) begun: Instant,
+    /// A replica's refusal that the others may share, such as `Busy`. They are still tried, but no fallback is: an
+    /// overloaded cluster must not keep hints too.
+    pub(super) shared_refusal: Option<Refusal>,
 }
 
 impl Forward {
+    pub(super) fn new(
+        requester: Requester,
+        mut request: DataRequest,
+        plan: Plan,
+        tried: ReplicaSet,
+        cx: &Context<'_>,
+    ) -> Forward {
+        *request.options_mut() = plan.lifetime.for_peer(plan.options, cx.now.wall);
+        let target = cx.state.members.view().me;
+        Forward { requester, request, plan, tried, target, begun: cx.now.instant, shared_refusal: None }
+    }
+
+    /// True if this node could coordinate the write itself, but its disk is slow.
+    pub(super) fn is_passed_on(&self) -> bool {
+        self.plan.me.is_some()
+    }
+
     /// The bytes of the request's payload that this operation holds in memory.
     pub(crate) fn bytes(&self) -> usize {
         self.request.payload_bytes()
     }
 
     pub(crate) fn into_request(self) -> (Vec<Requester>, DataRequest) {
-        (vec![Requester::Client(self.origin)], self.request)
+        (vec![self.requester], self.request)
     }
 
     pub(crate) fn link_down(&mut self, node: NodeId, cx: &mut Context<'_>) -> Progress {
@@ -39,7 +60,7 @@ impl Forward {
     pub(crate) fn woken(&mut self, cx: &mut Context<'_>) -> Progress {
         let receipt = self.plan.receipt();
         let reply = DataReply::Unknown { receipt };
-        cx.answer_after(self.begun, Some(self.begun), Requester::Client(self.origin), reply);
+        cx.answer_after(self.begun, Some(self.begun), self.requester, reply);
         Progress::Settled
     }
 
@@ -49,18 +70,27 @@ impl Forward {
     pub(super) fn next(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> ForwardTarget {
         let replicas = cx.state.members.view().placement(self.plan.group).ring;
         while let Some(place) = cx.least_late(&self.plan, replicas.without(self.tried)) {
+            if self.is_passed_on() && cx.rank_at(&self.plan, place) != LateRank::IN_TIME {
+                break;
+            }
             if self.send_to(place, ticket, cx) {
                 return ForwardTarget::Peer;
             }
         }
+        if self.is_passed_on() {
+            return ForwardTarget::Here;
+        }
+        if !self.plan.is_sloppy || self.shared_refusal.is_some() {
+            return ForwardTarget::Nobody;
+        }
         for place in 0..self.plan.nodes(cx.state.members.view()).len() {
-            if self.tried.has(place) || self.plan.is_replica(place) || !self.plan.is_sloppy {
+            if self.tried.has(place) || self.plan.is_replica(place) {
                 continue;
             }
             if self.plan.nodes(cx.state.members.view())[place] == cx.state.members.view().me {
                 return ForwardTarget::Here;
             }
-            if self.send_to(place, ticket, cx) {
+            if cx.rank_at(&self.plan, place) != LateRank::STOPPING && self.send_to(place, ticket, cx) {
                 return ForwardTarget::Peer;
             }
         }

@@ -161,15 +161,15 @@ impl Get {
         self.key = self.key.copied();
         self.ask_again_in_epoch(ticket, cx);
         let others = self.plan.quorum.replicas();
-        if self.next_to_ask(others, cx).is_none() {
-            return (Progress::Waits, deadline);
-        }
+        let Some(next) = self.next_to_ask(others, cx) else { return (Progress::Waits, deadline) };
         let awaited = self.plan.quorum.silent(self.asked).without(self.covers.answered);
-        if !cx.state.late.hedging.spend() && !is_any_silent(&self.plan, awaited, cx) {
+        let may_hedge = cx.state.late.hedging.spend()
+            || is_any_silent(&self.plan, awaited, cx)
+            || cx.is_get_stuck(&self.plan, self.begun, next);
+        if !may_hedge {
             cx.state.stats.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
             self.hedge = Hedge::Denied;
-            // The useful hedges of other gets refill the budget, so try again after twice the time.
-            return (Progress::Waits, deadline.min(now + (now - self.begun)));
+            return (Progress::Waits, cx.next_hedge_at(&self.plan, self.begun));
         }
         cx.state.stats.read_hedges += 1;
         (self.hedge, self.silent) = (Hedge::Sent, awaited);

@@ -5,15 +5,18 @@ use bytes::Bytes;
 use super::resend::Resend;
 use crate::causality::VersionVector;
 use crate::coordinator::context::Context;
+use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::missed;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::progress::Progress;
+use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::event::LoadResult;
-use crate::limits::FALLBACK_AFTER;
+use crate::limits::{FALLBACK_AFTER, PEER_WAIT_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
+use crate::planted::{Planted, is_planted};
 use crate::replica::merge::note_hint;
 use crate::ring::ObjectKey;
 use crate::ticket::{Lsn, Ticket};
@@ -29,6 +32,15 @@ pub(crate) struct Put {
     pub(super) key: ObjectKey,
     pub(super) stage: PutStage,
     pub(super) resend: Resend,
+    pub(super) when_stuck: WhenStuck,
+}
+
+/// What a write does if it waits long for the local disk before it has had an effect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WhenStuck {
+    PassesOn,
+    /// The other replicas have refused it already.
+    Waits,
 }
 
 #[derive(Debug)]
@@ -54,8 +66,36 @@ impl Put {
         }
     }
 
+    /// True if a peer has forwarded this write, and waits for the reply.
+    pub(crate) fn is_awaited_by_peer(&self) -> bool {
+        self.requester.is_peer() && !matches!(self.stage, PutStage::Replied)
+    }
+
     pub(crate) fn is_waiting(&self) -> bool {
         matches!(self.stage, PutStage::Waiting { .. })
+    }
+
+    /// The replicas to which this write must not be passed on: this node, and the one that has forwarded it. Returns
+    /// `None` if the write stays here, because it has had an effect or no other replica is in time.
+    pub(crate) fn passed_over(&self, cx: &Context<'_>) -> Option<ReplicaSet> {
+        let may_pass_on = self.is_waiting() && self.when_stuck == WhenStuck::PassesOn;
+        if !may_pass_on || self.plan.deadline <= cx.now.instant || is_planted(Planted::WriteWaitsForOwnDisk) {
+            return None;
+        }
+        // A peer gets a time of expiry as a time to live, which a wrong clock would falsify.
+        if self.plan.options.is_ttl_absolute && cx.state.clock_skew.is_ours_off(cx.now) {
+            return None;
+        }
+        let mut passed_over = ReplicaSet::NONE;
+        passed_over.set(self.plan.me?.into());
+        if let Requester::Peer { peer, .. } = self.requester
+            && let Some(sender) = self.plan.place(peer.node, cx).filter(|place| self.plan.is_replica(*place))
+        {
+            passed_over.set(sender);
+        }
+        let replicas = cx.state.members.view().placement(self.plan.group).ring;
+        let next = cx.least_late(&self.plan, replicas.without(passed_over))?;
+        (cx.rank_at(&self.plan, next) == LateRank::IN_TIME).then_some(passed_over)
     }
 
     /// Turns this operation into its original requester and request, so that it can be restarted. Returns `None` if the
@@ -164,8 +204,8 @@ impl Put {
         self.conclude(ticket, cx)
     }
 
-    /// Handles a replica's answer. An answer from another epoch counts as a failure, but the replica may be asked
-    /// again.
+    /// Handles a replica's answer. A replica that is in another epoch, is busy or has timed out counts as failed, but
+    /// may be asked again.
     pub(crate) fn replicated(
         &mut self,
         ticket: Ticket,
@@ -180,9 +220,18 @@ impl Put {
             self.plan.quorum.record_failure(place);
             if epoch != self.plan.epoch {
                 self.resend.note_other_epoch(place);
+            } else if outcome.is_err_and(|refusal| self.may_pass(refusal, cx.now.instant)) {
+                self.resend.note_overloaded(place);
             }
         }
         self.conclude(ticket, cx)
+    }
+
+    /// True if a replica's refusal may soon pass. `DiskFailed` is also the answer of one that has waited for its disk for
+    /// [`PEER_WAIT_MAX`], which is less than this write may wait.
+    fn may_pass(&self, refusal: Refusal, now: Instant) -> bool {
+        let has_timed_out = matches!(self.stage, PutStage::Storing { begun, .. } if begun + PEER_WAIT_MAX <= now);
+        refusal == Refusal::Busy || refusal == Refusal::DiskFailed && has_timed_out
     }
 
     /// Counts a node as failed because its link went down: it may never answer.
@@ -196,7 +245,7 @@ impl Put {
     /// deadline. Also returns the next wake-up time.
     pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> (Progress, Instant) {
         if cx.now.instant < self.plan.deadline {
-            if self.resend_in_epoch(ticket, cx) {
+            if self.resend_after_pause(ticket, cx) {
                 return (self.conclude(ticket, cx), self.next_wake(cx));
             }
             let is_storing = matches!(self.stage, PutStage::Storing { .. });
@@ -204,7 +253,8 @@ impl Put {
                 self.send_withheld(ticket, cx);
                 self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
             }
-            return (Progress::Waits, if self.is_waiting() { self.next_wake(cx) } else { self.plan.deadline });
+            let again = self.is_waiting().then(|| cx.now.instant + REQUEST_STUCK_AFTER);
+            return (Progress::Waits, again.map_or(self.plan.deadline, |again| again.min(self.plan.deadline)));
         }
         let progress = match self.stage {
             PutStage::Waiting { .. } => self.refuse(Refusal::DeadlinePassed, cx),
@@ -235,7 +285,7 @@ impl Put {
             self.send_withheld(ticket, cx);
         }
         if !self.plan.quorum.can_still_be_reached() {
-            if let Some(at) = self.await_epoch(cx) {
+            if let Some(at) = self.begin_pause(cx) {
                 return Progress::WaitsUntil(at);
             }
             self.ask_fallbacks(ticket, 0, cx);

@@ -1,5 +1,6 @@
-//! Sends a write to replicas that its quorum needs after all: those that have answered in another epoch, and those
-//! whose copy [flow control](crate::coordinator::flow) has withheld.
+//! Sends a write to replicas that its quorum needs after all: those that have answered in another epoch or were
+//! overloaded, and those whose copy [flow control](crate::coordinator::flow) has withheld. So a write does not end as
+//! unknown long before its deadline while it could still succeed.
 //!
 //! A new epoch reaches the nodes one after the other. Meanwhile a coordinator and a replica may be in different epochs,
 //! and the replica's answer does not count. Either side learns of the newer epoch from the other's message, and adopts
@@ -10,7 +11,7 @@
 use super::operation::{Put, PutStage, push};
 use crate::coordinator::context::Context;
 use crate::coordinator::replica_set::ReplicaSet;
-use crate::limits::{EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER};
+use crate::limits::{EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
@@ -19,6 +20,9 @@ use crate::ticket::Ticket;
 pub(super) struct Resend {
     /// The nodes whose last answer came from another epoch.
     other_epoch: ReplicaSet,
+    /// The nodes whose last answer was that they are busy, or that their disk has taken too long.
+    overloaded: ReplicaSet,
+    /// The pauses so far, counted up to [`EPOCH_RETRIES_MAX`].
     retries: u8,
     /// The replicas that have got no copy, because they are left behind.
     withheld: ReplicaSet,
@@ -29,6 +33,10 @@ pub(super) struct Resend {
 impl Resend {
     pub(super) fn note_other_epoch(&mut self, place: usize) {
         self.other_epoch.set(place);
+    }
+
+    pub(super) fn note_overloaded(&mut self, place: usize) {
+        self.overloaded.set(place);
     }
 
     pub(super) fn withhold(&mut self, place: usize) {
@@ -45,27 +53,34 @@ impl Resend {
 }
 
 impl Put {
-    /// Returns the time at which to send the write again, if the nodes in another epoch could complete its quorum.
-    pub(super) fn await_epoch(&mut self, cx: &Context<'_>) -> Option<Instant> {
-        let Resend { other_epoch, retries, .. } = self.resend;
-        let mut hoped = self.plan.quorum;
-        hoped.ask_again(other_epoch);
-        let at = cx.now.instant + EPOCH_RETRY_AFTER * (1 << retries);
-        let is_in_time = retries < EPOCH_RETRIES_MAX && at < self.plan.deadline;
+    /// Returns the time at which to send the write again, if the nodes that may be asked again could complete its
+    /// quorum. Fallbacks are preferred to overloaded nodes, and after some retries also to those in another epoch.
+    pub(super) fn begin_pause(&mut self, cx: &Context<'_>) -> Option<Instant> {
+        let Resend { other_epoch, overloaded, retries, .. } = self.resend;
+        let suffice = |asked_again: ReplicaSet| {
+            let mut hoped = self.plan.quorum;
+            hoped.ask_again(asked_again);
+            hoped.can_still_be_reached()
+        };
+        let awaits_epoch = retries < EPOCH_RETRIES_MAX && suffice(other_epoch);
+        let is_last_hope = || suffice(other_epoch.or(overloaded)) && !self.plan.is_possible(cx);
+        let pause = EPOCH_RETRY_AFTER * (1 << retries.min(EPOCH_RETRIES_MAX - 1));
+        let at = cx.now.instant + if awaits_epoch { pause } else { pause.max(WINDOW_BUSY_PAUSE) };
         self.resend.is_pausing = matches!(self.stage, PutStage::Storing { .. })
-            && hoped.can_still_be_reached()
-            && is_in_time
+            && (awaits_epoch || is_last_hope())
+            && at < self.plan.deadline
             && !is_planted(Planted::NewEpochFailsPut);
         self.resend.is_pausing.then_some(at)
     }
 
-    /// Sends the write again after the pause that [`Put::await_epoch`] has begun. Returns false if there is none.
-    pub(super) fn resend_in_epoch(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
-        if !core::mem::take(&mut self.resend.is_pausing) {
+    /// Sends the write again after the pause that [`Put::begin_pause`] has begun. Returns false if there is none.
+    pub(super) fn resend_after_pause(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
+        let resend = &mut self.resend;
+        if !core::mem::take(&mut resend.is_pausing) {
             return false;
         }
-        self.resend.retries += 1;
-        let places = core::mem::take(&mut self.resend.other_epoch);
+        resend.retries = EPOCH_RETRIES_MAX.min(resend.retries + 1);
+        let places = core::mem::take(&mut resend.other_epoch).or(core::mem::take(&mut resend.overloaded));
         self.send_again(places, ticket, cx);
         true
     }

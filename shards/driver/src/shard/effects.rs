@@ -114,6 +114,9 @@ impl Shard {
         let mut actions = self.peers.take_actions();
         for action in actions.drain(..) {
             match action {
+                LinkAction::NotForwarded { ticket, peer } => {
+                    self.send_to_core(now, Event::NotForwarded { ticket, peer })
+                }
                 LinkAction::Changed { peer, shards, is_up } => {
                     self.send_to_core(now, Event::LinkChanged { peer, shards, is_up });
                 }

@@ -35,6 +35,7 @@ impl Shard {
         self.disk.take_look(now, look);
         self.look_at_disk(now, out);
         self.wake(now, out);
+        self.core.announce_stop(now, &mut self.effects);
         if self.peers.look_if_due(now.instant) {
             self.look_at_members(now, out);
         }

@@ -38,9 +38,10 @@ const COSTS_STORE_LIMITS: StoreLimits = StoreLimits {
 };
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
 /// Half of the starts have the current version, so that most clusters are mixed, and nodes are upgraded and downgraded.
-const PEER_VERSIONS: [PeerVersion; 8] = {
-    use PeerVersion::{Four, One, Three, Two};
-    [One, Two, Three, Four, PeerVersion::HIGHEST, PeerVersion::HIGHEST, PeerVersion::HIGHEST, PeerVersion::HIGHEST]
+const PEER_VERSIONS: [PeerVersion; 10] = {
+    use PeerVersion::{Five, Four, One, Three, Two};
+    const HIGHEST: PeerVersion = PeerVersion::HIGHEST;
+    [One, Two, Three, Four, Five, HIGHEST, HIGHEST, HIGHEST, HIGHEST, HIGHEST]
 };
 /// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
@@ -392,7 +393,8 @@ impl World {
         }
         let ends: Vec<Option<bool>> = node.shards().iter().map(|shard| shard.driver.ended()).collect();
         if ends.contains(&None) {
-            if node.shards().iter().all(SimShard::is_drained) {
+            let now = node.now(self.schedule.now()).instant;
+            if node.shards().iter().all(|shard| shard.is_drained() && shard.core().has_released_peers(now)) {
                 self.order(seat, Driver::stop);
                 // Only the programs of a run with costs understand this notice.
                 if self.profile.has_costs {

@@ -171,6 +171,7 @@ impl World {
             LinkAction::Say { message, .. } => panic!("nobody said {message:?}"),
             LinkAction::Drain { link } => self.finish(end_of(link)),
             LinkAction::Break { link } => self.break_off(end_of(link)),
+            LinkAction::NotForwarded { .. } => panic!("no write was forwarded"),
             LinkAction::Changed { is_up, .. } => self.losses += u32::from(!is_up),
         }
     }
