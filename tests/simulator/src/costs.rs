@@ -38,6 +38,7 @@ pub struct Hardware {
     pub core_times: u32,
     /// Extra latency of each operation of the device.
     pub disk_delay: Duration,
+    pub stall: DiskStall,
     /// When the device has worked off its queue.
     device_free_at: Instant,
     /// The bytes that background work has read.
@@ -47,10 +48,18 @@ pub struct Hardware {
     reported_at: Instant,
 }
 
+/// A time in which reads, log operations or both are slow. All of them go on at its end.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskStall {
+    pub read_delay: Duration,
+    pub log_delay: Duration,
+    pub until: Instant,
+}
+
 impl Default for Hardware {
     fn default() -> Hardware {
-        let (disk_delay, device_free_at, background_bytes, limiter, meter, reported_at) = Default::default();
-        Hardware { core_times: 1, disk_delay, device_free_at, background_bytes, limiter, meter, reported_at }
+        let (disk_delay, stall, device_free_at, background_bytes, limiter, meter, reported_at) = Default::default();
+        Hardware { core_times: 1, disk_delay, stall, device_free_at, background_bytes, limiter, meter, reported_at }
     }
 }
 
@@ -69,7 +78,9 @@ impl Hardware {
 
     /// Queues an operation for which a request waits, and returns the time until it ends.
     pub fn operation_time(&mut self, operation: DeviceOperation, now: Instant, random: &mut Random) -> Duration {
-        let time = self.device_time(OPERATION_TIME, now, random);
+        let is_read = matches!(operation, DeviceOperation::ColdRead);
+        let stall = if is_read { self.stall.read_delay } else { self.stall.log_delay };
+        let time = self.device_time(OPERATION_TIME, now, random) + stall.min(self.stall.until - now);
         self.meter.note_operation(operation, time);
         if self.reported_at + DEVICE_WINDOW <= now {
             self.reported_at = now;

@@ -10,6 +10,7 @@
 //! - [`redis`] has clients that send pipelines, transactions and scripts.
 //! - [`checkers`] verify the clients' history against the guarantees.
 //! - [`objective`] measures latency and failures, with the [`costs`] of cores and disks.
+//! - [`availability`] counts the requests that the fault of one node fails.
 //! - [`gossip`] simulates only the gossip of up to a thousand members.
 //! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
@@ -21,6 +22,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+pub mod availability;
 mod catalogue;
 pub mod checkers;
 pub mod client;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand, ValueEnum};
 use mimalloc::MiMalloc;
+use rondo_simulator::availability::{self, NodeFault};
 use rondo_simulator::coverage::Coverage;
 use rondo_simulator::fault::FaultKind;
 use rondo_simulator::gossip::GossipReport;
@@ -85,6 +86,17 @@ enum Command {
         #[arg(long, default_value_t = 0)]
         seed: u64,
     },
+    /// Play faults of a single node, and check what they cost programs. Prints each violation.
+    Availability {
+        /// The faults to play; all by default.
+        faults: Vec<NodeFault>,
+        /// The number of seeds for each fault.
+        #[arg(long, default_value_t = 10)]
+        seeds: u64,
+        /// The first seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+    },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
         /// The cluster sizes to measure, one after the other. The traffic of a member is highest at 333.
@@ -121,6 +133,9 @@ fn main() -> ExitCode {
         Command::Objective { events, quick, seed } => {
             let events = if events.is_empty() { Event::value_variants() } else { &events };
             objective(events, if quick { Scale::QUICK } else { Scale::FULL }, seed)
+        }
+        Command::Availability { faults, seeds, from } => {
+            single_faults(if faults.is_empty() { NodeFault::value_variants() } else { &faults }, from..from + seeds)
         }
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, plant, trace } => {
@@ -254,6 +269,20 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
         Hunt::Escaped { seeds } => format!("ESCAPED in {seeds} seeds"),
         Hunt::FalseAlarm { seed, violation } => format!("FALSE ALARM without the bug, seed {seed}: {violation}"),
     }
+}
+
+fn single_faults(faults: &[NodeFault], seeds: core::ops::Range<u64>) -> ExitCode {
+    let mut is_clean = true;
+    for fault in faults {
+        for seed in seeds.clone() {
+            if let Some(violation) = availability::run(Some(*fault), seed, false).violation {
+                println!("seed {seed}: VIOLATION {violation}");
+                is_clean = false;
+            }
+        }
+        println!("{fault:?}: {} seeds", seeds.end - seeds.start);
+    }
+    if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints latency and failures beside each event. Fails if an event misses the objective.

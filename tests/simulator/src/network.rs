@@ -14,8 +14,14 @@ use rondo_protocol::ticket::Ticket;
 use crate::coverage::Coverage;
 use crate::fault::{FaultKind, Seat};
 use crate::profile::NetworkMix;
-use crate::random::Random;
+use crate::random::{Permille, Random};
 use crate::shard_life::ShardLife;
+
+/// The share of packets that a lossy link loses, and TCP's first wait before it sends one again, which then doubles.
+const PACKET_LOSS: Permille = Permille(100);
+const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
+/// The losses of one packet. More would break the link, which partitions cover.
+const RETRANSMITS_MAX: u32 = 2;
 
 /// All connections, and the network faults that affect them.
 #[derive(Debug)]
@@ -28,6 +34,8 @@ pub struct Network {
     ends: BTreeMap<(ShardLife, u64), End>,
     /// The blocked directions: a matrix indexed by sender and receiver.
     closed: Vec<bool>,
+    /// The node whose links lose packets. The connections deliver them late, and in order.
+    pub lossy: Option<Seat>,
 }
 
 /// The number of a node's current life (process start), or `None` if it is not serving.
@@ -74,7 +82,7 @@ impl Network {
     /// Creates a network without connections or partitions.
     pub fn new(nodes: usize, mix: NetworkMix, random: Random) -> Network {
         let (lines, ends, closed) = (Slab::default(), BTreeMap::new(), vec![false; nodes * nodes]);
-        Network { nodes, mix, random, lines, ends, closed }
+        Network { nodes, mix, random, lines, ends, closed, lossy: None }
     }
 
     /// Blocks or unblocks the direction from `from` to `to`.
@@ -90,6 +98,7 @@ impl Network {
     /// Removes all partitions.
     pub fn mend(&mut self) {
         self.closed.fill(false);
+        self.lossy = None;
     }
 
     /// Ends all network faults. Only the base latency remains.
@@ -202,6 +211,12 @@ impl Network {
                 coverage.met(FaultKind::Delay);
             }
             arrival = arrival + delay;
+        }
+        if let Some(lossy) = self.lossy
+            && self.way(to).is_some_and(|(from, seat)| from == lossy || seat == lossy)
+        {
+            let losses = (0..RETRANSMITS_MAX).take_while(|_| self.random.happens(PACKET_LOSS)).count();
+            arrival = arrival + RETRANSMIT_AFTER * ((1 << losses) - 1);
         }
         let is_overtaking = self.random.happens(self.mix.reorder);
         let Some(line) = self.lines.get_mut(to.line) else { return arrival };

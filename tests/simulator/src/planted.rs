@@ -9,6 +9,7 @@ mod stories;
 use rondo_protocol::planted::{self as protocol, Planted as ProtocolBug};
 use rondo_storage::planted::{self as storage, StorageBug};
 
+use crate::availability;
 use crate::checkers::Violation;
 use crate::objective::{self, Scale};
 use crate::scenario::Scenario;
@@ -36,7 +37,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 121] = [
+    pub const ALL: [Bug; 123] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -119,6 +120,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::TailGapIgnored),
         Bug::Protocol(ProtocolBug::FeedTailGapIgnored),
         Bug::Protocol(ProtocolBug::NoHedge),
+        Bug::Protocol(ProtocolBug::WriteWaitsForOwnDisk),
+        Bug::Protocol(ProtocolBug::StoppingPeerStillChosen),
         Bug::Protocol(ProtocolBug::NewEpochFailsPut),
         Bug::Protocol(ProtocolBug::NoFlowControl),
         Bug::Protocol(ProtocolBug::NoReplicaLeftBehind),
@@ -170,6 +173,9 @@ impl Bug {
     fn run(self, seed: u64) -> Report {
         if let Some(event) = self.event() {
             return objective::run(event, Scale::QUICK, seed).1;
+        }
+        if let Some(fault) = self.node_fault() {
+            return availability::run(Some(fault), seed, false);
         }
         match self.story().map(Scenario::parse) {
             Some(Ok(story)) => story.play(seed, false),

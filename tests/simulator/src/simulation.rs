@@ -15,6 +15,7 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::Level;
 
+use crate::availability;
 use crate::checkers::in_sync::{self, RegisterCopy};
 use crate::checkers::{self, Copy, Evidence, Violation, limits, linearizable, liveness, status, versions};
 use crate::coverage::Coverage;
@@ -46,6 +47,8 @@ const REGISTER_LAST_OPERATIONS: usize = 10;
 /// How often a request is asked again that met a new epoch, and after what time.
 const EPOCH_TRIES_MAX: usize = 5;
 const EPOCH_TRY_GAP: Duration = Duration::from_millis(50);
+/// One of this many seeds also plays the fault of a single node.
+const SINGLE_FAULT_EVERY: u64 = 5;
 /// Answered writes and reads that a single run must have.
 const RUN_ANSWERS_MIN: u64 = 3;
 
@@ -63,8 +66,14 @@ pub struct Report {
     pub script: Vec<String>,
 }
 
+/// Plays the mix of faults of a seed. Some seeds then also play the fault of a single node.
 pub fn run_seed(seed: u64, readable: bool) -> Report {
-    run(profile_of(seed), seed, readable)
+    let report = run(profile_of(seed), seed, readable);
+    if report.violation.is_some() || !seed.is_multiple_of(SINGLE_FAULT_EVERY) {
+        return report;
+    }
+    let single = availability::run(None, seed, readable);
+    if single.violation.is_some() { Report { coverage: report.coverage, ..single } } else { report }
 }
 
 pub fn profile_of(seed: u64) -> Profile {

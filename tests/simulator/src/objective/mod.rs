@@ -27,7 +27,7 @@ use events::FAULTY;
 pub use figures::{Ending, Figures, Sample};
 use load::TIMEOUT;
 use load::{COLD_KEYS, new_key};
-pub use load::{Load, Pace};
+pub use load::{Load, Pace, Subject};
 
 const MILLI: Duration = Duration::from_millis(1);
 const P99_MAX: Duration = Duration::from_millis(10);

@@ -4,6 +4,7 @@ use rondo_protocol::planted::Planted as ProtocolBug;
 use rondo_storage::planted::StorageBug;
 
 use super::Bug;
+use crate::availability::NodeFault;
 use crate::objective::Event;
 
 /// The scenario of this name.
@@ -74,6 +75,15 @@ impl Bug {
             Bug::Protocol(ProtocolBug::DoubtIgnored) => story!("an_old_copy_of_a_directory_brings_nothing_back"),
             Bug::Storage(StorageBug::ReplacedIsExported) => story!("a_fill_brings_no_deleted_value_back"),
             Bug::Storage(StorageBug::RetryFailedSync) => story!("a_sync_that_failed_is_not_tried_again_and_believed"),
+            Bug::Protocol(_) | Bug::Storage(_) => None,
+        }
+    }
+
+    /// For bugs that let a half-broken node fail requests: that node's fault.
+    pub(super) fn node_fault(self) -> Option<NodeFault> {
+        match self {
+            Bug::Protocol(ProtocolBug::WriteWaitsForOwnDisk) => Some(NodeFault::HungReads),
+            Bug::Protocol(ProtocolBug::StoppingPeerStillChosen) => Some(NodeFault::Restart),
             Bug::Protocol(_) | Bug::Storage(_) => None,
         }
     }

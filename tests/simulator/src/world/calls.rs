@@ -70,7 +70,9 @@ impl World {
         let serves = found.is_some() && node.serving().is_some();
         let caller = self.network.dial(of, called);
         self.dials.insert(caller.line.to_u64());
-        let arrival = self.network.signal(now, caller.other());
+        // TCP's handshake needs both directions. Runs without costs let one suffice, as if the other had closed since.
+        let is_one_way = self.profile.has_costs && self.network.is_closed(seat, of.seat);
+        let arrival = self.network.signal(now, caller.other()).filter(|_| !is_one_way);
         // A reachable machine without a listener refuses the connection at once.
         let vain_after =
             if serves || found.is_none() || arrival.is_none() { CONNECT_TIME_MAX } else { Duration::from_millis(1) };

@@ -2,13 +2,14 @@
 //!
 //! A program has one connection to each node. It sends a request to the least late replica of the key, hedges a get,
 //! and sends a request to another replica after a refusal. It never sends a put twice unless the first had no effect.
+//! A change of a register takes effect at most once, so it is sent again after any failure.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use rondo_client::Error;
 use rondo_client::session::{Answer, Session, SessionError};
+use rondo_client::{Changed, Error};
 use rondo_protocol::lateness::{Awaited, HedgePolicy, Lateness};
 use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 use rondo_protocol::node::ShardIndex;
@@ -16,16 +17,21 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::wire::ErrorCode;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 
 use super::{Occurrence, World};
 use crate::fault::Seat;
-use crate::objective::{Ending, Load, Pace, Sample};
+use crate::objective::{Ending, Load, Pace, Sample, Subject};
 
 /// The client number of the first program. The clients of the workload have lower ones.
 pub(super) const FIRST_PROGRAM: usize = 1000;
 /// The pause before a program connects to a node again, and before it repeats a request that all replicas have refused.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// The times of "Rules for clients" in `docs/spec/wire.md`: after which a node is silent, for which a program waits
+/// beyond its timeout, and after which it sends a change to another node as well.
+const SILENT_AFTER: Duration = Duration::from_millis(50);
+const GRACE: Duration = Duration::from_millis(250);
+const CHANGE_AGAIN_AFTER: Duration = Duration::from_millis(1250);
 
 #[derive(Debug)]
 pub(crate) struct Program {
@@ -46,6 +52,7 @@ struct Link {
     session: Session<usize>,
     last_to_server: Instant,
     lateness: Lateness,
+    answered_at: Instant,
 }
 
 #[derive(Debug)]
@@ -56,6 +63,10 @@ struct Request {
     asked: Vec<Seat>,
     /// The number of nodes that have not answered.
     open: usize,
+    /// The epoch in which the request began.
+    since: u64,
+    /// The last error that a node has returned.
+    error: Option<Error>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +76,7 @@ pub(crate) enum LoadStep {
     Begin,
     Hedge(usize),
     Repeat(usize),
+    GiveUp(usize),
 }
 
 impl World {
@@ -75,7 +87,7 @@ impl World {
         self.programs.push(Program { load, until, links, hedging, requests, backlog });
         self.schedule.after(Duration::ZERO, Occurrence::Load(index, LoadStep::Connect));
         let at_once = match load.pace {
-            Pace::Rate(_) => 1,
+            Pace::Rate(_) | Pace::OneByOne(_) => 1,
             Pace::Depth(depth) => depth,
         };
         (0..at_once).for_each(|_| self.schedule.at(from, Occurrence::Load(index, LoadStep::Begin)));
@@ -87,6 +99,13 @@ impl World {
         self.programs[program].requests.iter().map(|request| request.sample).collect()
     }
 
+    /// The requests of a program that have not succeeded, each with the last error that a node has returned for it.
+    pub(crate) fn failures(&self, program: usize) -> Vec<(Sample, Option<Error>)> {
+        let has_failed = |request: &&Request| !matches!(request.sample.ending, Ending::Done(_));
+        let failed = self.programs[program].requests.iter().filter(has_failed);
+        failed.map(|request| (request.sample, request.error.clone())).collect()
+    }
+
     pub(super) fn take_load_step(&mut self, index: usize, step: LoadStep) {
         match step {
             LoadStep::Connect => self.connect_program(index),
@@ -96,12 +115,21 @@ impl World {
                 self.programs[index].requests[request].asked.clear();
                 self.send_or_queue(index, request);
             }
+            LoadStep::GiveUp(request) => {
+                let program = &mut self.programs[index];
+                if program.requests[request].sample.ending == Ending::Unanswered {
+                    program.requests[request].sample.ending = Ending::Failed;
+                    program.backlog.clear();
+                    self.begin_next(index);
+                }
+            }
         }
     }
 
     fn connect_program(&mut self, index: usize) {
         for seat in self.cluster.seats() {
-            if self.programs[index].links.contains_key(&seat) {
+            let program = &self.programs[index];
+            if program.links.contains_key(&seat) || program.load.via.is_some_and(|via| via != seat) {
                 continue;
             }
             let shard = self.programs[index].load.shard;
@@ -109,7 +137,8 @@ impl World {
             let mut hello = Vec::new();
             let session = Session::open(CONNECTION_IN_FLIGHT_MAX, Some(ShardIndex(shard)), "load", &mut hello);
             let last_to_server = self.send_to_server((connection, seat, life), hello, self.now());
-            let link = Link { connection, life, session, last_to_server, lateness: Lateness::default() };
+            let (lateness, answered_at) = Default::default();
+            let link = Link { connection, life, session, last_to_server, lateness, answered_at };
             self.programs[index].links.insert(seat, link);
         }
         if self.now() < self.programs[index].until {
@@ -126,12 +155,26 @@ impl World {
         let is_put = self.random.happens(load.puts);
         let key = load.key(is_put, request, &mut self.random);
         let sample = Sample { is_put, begun: now, node: None, ending: Ending::Unanswered };
-        program.requests.push(Request { key, sample, asked: Vec::new(), open: 0 });
+        let since = self.cluster.latest().epoch;
+        program.requests.push(Request { key, sample, asked: Vec::new(), open: 0, since, error: None });
+        if matches!(load.pace, Pace::OneByOne(_)) {
+            self.schedule.after(load.timeout + GRACE, Occurrence::Load(index, LoadStep::GiveUp(request)));
+        }
         if let Pace::Rate(rate) = load.pace {
             let gap = self.random.time(Duration::ZERO, Duration::from_secs(2) / rate);
             self.schedule.after(gap, Occurrence::Load(index, LoadStep::Begin));
         }
         self.send_or_queue(index, request);
+    }
+
+    /// Follows a request that has ended with the next one, unless the program keeps to a rate.
+    fn begin_next(&mut self, index: usize) {
+        let pause = match self.programs[index].load.pace {
+            Pace::Rate(_) => return,
+            Pace::Depth(_) => Duration::ZERO,
+            Pace::OneByOne(pause) => self.random.time(Duration::ZERO, pause),
+        };
+        self.schedule.after(pause, Occurrence::Load(index, LoadStep::Begin));
     }
 
     fn send_or_queue(&mut self, index: usize, request: usize) {
@@ -148,20 +191,18 @@ impl World {
             let link = program.links.get(&seat).filter(|link| link.session.has_room())?;
             Some((if program.load.is_plain { Duration::ZERO } else { link.lateness.overdue_by(now, delay) }, seat))
         };
-        let replicas = self.cluster.replicas_of(&request.key).into_iter().filter(|seat| !request.asked.contains(seat));
+        let replicas = program.load.via.map_or_else(|| self.cluster.replicas_of(&request.key), |via| vec![via]);
+        let replicas = replicas.into_iter().filter(|seat| !request.asked.contains(seat));
         let Some((_, seat)) = replicas.filter_map(lateness).min_by_key(|(overdue, _)| *overdue) else { return false };
-        let (key, options) = (request.key.clone(), RequestOptions::default());
-        let data = match request.sample.is_put {
-            true => DataRequest::Put { key, options, context: Bytes::new(), value: Bytes::from_static(b"value") },
-            false => DataRequest::Get { key, options },
-        };
+        let data = request.encode(program.load.subject, index, number);
         let (link, mut bytes) = (program.links.get_mut(&seat).expect("it was chosen"), Vec::new());
         let until = request.sample.begun + program.load.timeout;
         link.session.request(&data, until, number, &mut bytes).expect("the session has capacity");
         link.lateness.on_request(request.awaited(), now);
         request.asked.push(seat);
         (request.open, request.sample.node) = (request.open + 1, Some(seat));
-        if !request.sample.is_put && request.open == 1 && !program.load.is_plain {
+        if request.is_repeatable(program.load) && request.open == 1 && !program.load.is_plain {
+            let delay = if request.sample.is_put { CHANGE_AGAIN_AFTER } else { delay };
             self.schedule.after(delay, Occurrence::Load(index, LoadStep::Hedge(number)));
         }
         let (to, last) = ((link.connection, seat, link.life), link.last_to_server);
@@ -177,7 +218,11 @@ impl World {
         if sample.ending != Ending::Unanswered || open != 1 || program.load.timeout <= waited {
             return;
         }
-        if program.hedging.spend() {
+        let is_silent = |link: &Link| {
+            SILENT_AFTER <= link.lateness.overdue_by(now, program.hedging.delay()).min(now - link.answered_at)
+        };
+        let is_free = sample.node.and_then(|seat| program.links.get(&seat)).is_some_and(is_silent);
+        if is_free || !sample.is_put && program.hedging.spend() {
             self.send_request(index, number);
         } else {
             self.schedule.after(waited, Occurrence::Load(index, LoadStep::Hedge(number)));
@@ -218,18 +263,19 @@ impl World {
     fn on_answer(&mut self, index: usize, number: usize, seat: Seat, answer: Option<Answer>) {
         let (now, program) = (self.schedule.now(), &mut self.programs[index]);
         let request = &mut program.requests[number];
-        program.links.get_mut(&seat).into_iter().for_each(|link| link.lateness.on_answer(request.awaited()));
+        if let Some(link) = program.links.get_mut(&seat) {
+            link.lateness.on_answer(request.awaited());
+            link.answered_at = now;
+        }
         request.open -= 1;
         if request.sample.ending != Ending::Unanswered {
             return;
         }
         let latency = now - request.sample.begun;
-        let may_repeat = match &answer {
-            Some(Answer::Data(Err(Error::Refused { refusal, .. }))) => {
-                !matches!(refusal, Refusal::Busy | Refusal::DeadlinePassed)
-            }
-            Some(_) | None => !request.sample.is_put,
-        };
+        if let Some(Answer::Data(Err(error))) = &answer {
+            request.error = Some(error.clone());
+        }
+        let may_repeat = request.may_repeat(program.load, answer.as_ref());
         request.sample.ending = match answer {
             Some(Answer::Data(Ok(_))) if latency <= program.load.timeout => Ending::Done(latency),
             _ if program.load.timeout < latency => Ending::Failed,
@@ -248,13 +294,55 @@ impl World {
                 program.hedging.refund();
             }
         }
-        if matches!(program.load.pace, Pace::Depth(_)) {
-            self.schedule.after(Duration::ZERO, Occurrence::Load(index, LoadStep::Begin));
-        }
+        self.begin_next(index);
     }
 }
 
 impl Request {
+    /// The request with this `number` of the program with this `index`.
+    fn encode(&self, subject: Subject, index: usize, number: usize) -> DataRequest {
+        let (key, options) = (self.key.clone(), RequestOptions::default());
+        let (context, value) = (Bytes::new(), Bytes::from_static(b"value"));
+        match subject {
+            _ if !self.sample.is_put => DataRequest::Get { key, options },
+            Subject::Lww | Subject::Siblings => DataRequest::Put { key, options, context, value },
+            Subject::Deletes => DataRequest::Delete { key, options, context },
+            Subject::Registers => {
+                let change = Change {
+                    client: (FIRST_PROGRAM + index) as u64,
+                    number: number as u64,
+                    since: self.since,
+                    context,
+                    condition: Condition::Always,
+                    action: Action::Put(value),
+                };
+                DataRequest::Change { key, options, change: Box::new(change) }
+            }
+        }
+    }
+
+    /// True if executing the request twice does no harm.
+    fn is_repeatable(&self, load: Load) -> bool {
+        !self.sample.is_put || load.subject == Subject::Registers
+    }
+
+    /// Whether the request is sent again after a failure. `None` means that the connection broke.
+    fn may_repeat(&self, load: Load, answer: Option<&Answer>) -> bool {
+        let Some(Answer::Data(Err(error))) = answer else { return self.is_repeatable(load) };
+        match (error, load.pace) {
+            // A node repeats only these for its Redis clients.
+            (Error::Refused { refusal, .. }, _) if load.via.is_some() => {
+                matches!(refusal, Refusal::Busy | Refusal::EpochTooOld)
+            }
+            // A load that measures overload counts these as failures.
+            (
+                Error::Refused { refusal: Refusal::Busy | Refusal::DeadlinePassed, .. },
+                Pace::Rate(_) | Pace::Depth(_),
+            ) => false,
+            _ => error.changed() == Changed::Nothing || self.is_repeatable(load),
+        }
+    }
+
     fn awaited(&self) -> Awaited {
         if self.sample.is_put { Awaited::Write } else { Awaited::Get }
     }
