@@ -1,7 +1,10 @@
 //! Counts the requests that the fault of one node fails, for each kind of client: the table in `docs/claims.md`.
 //!
 //! Each program only reads or only writes, one request at a time, and has a client of its own. So a writer cannot learn
-//! of the fault from a get. Needs root for network namespaces; without it the test prints `SKIPPED`.
+//! of the fault from a get. Needs root for network namespaces and loop devices, nftables and libfaketime; without
+//! them the tests print `SKIPPED`.
+
+mod site;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -11,36 +14,20 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use rondo_client::Options;
-use rustix::process::Signal;
 
 use crate::artifacts::artifact;
 use crate::support::http::Http;
 use crate::support::python::python_with;
 use crate::support::redis::Program;
-use crate::support::switch::Switch;
-use crate::support::{SOON, TestCluster, TestNode, eventually, skip};
+use crate::support::{SOON, TestNode, eventually, skip};
+use site::{Fault, Site};
 
-/// One more than the replicas of a key, so that a node forwards some writes.
-const NODES: usize = 4;
-/// The node that has the fault. REST and Redis clients use node 0.
-const FAULTY: usize = 3;
-/// The network of the programs.
-const OUTSIDE: usize = NODES;
 const KEYS: usize = 24;
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// A fault lasts until the other nodes have closed their links, which they do after three seconds.
 const FAULT_TIME_MIN: Duration = Duration::from_millis(3500);
 /// The pause between two requests of a program, which leaves the processors to the nodes.
 const PAUSE: Duration = Duration::from_millis(10);
-
-#[derive(Clone, Copy, Debug)]
-enum Fault {
-    Stopped,
-    PacketsDropped,
-    CutOffFromPeers,
-    NotHeardByPeers,
-    NotHearingPeers,
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Front {
@@ -60,41 +47,9 @@ struct Cost {
     slowest: Duration,
 }
 
-/// Four nodes on a switch. They stop before their networks are removed.
-struct Site {
-    cluster: TestCluster,
-    switch: Switch,
-}
-
 impl Site {
-    fn start(switch: Switch) -> Site {
-        let mut cluster = TestCluster::lay_out_at(&(0..NODES).map(Switch::address).collect::<Vec<_>>(), 1);
-        cluster.configure("insecure-no-auth = true\n");
-        for place in 0..NODES {
-            let node = cluster.node(place);
-            switch.at(place, || node.launch());
-        }
-        switch.at(OUTSIDE, || cluster.init());
-        Site { cluster, switch }
-    }
-
-    fn set(&self, fault: Fault, is_on: bool) {
-        let drop_sent = || (0..FAULTY).for_each(|peer| self.switch.drop_packets(FAULTY, peer, is_on));
-        let drop_received = || (0..FAULTY).for_each(|peer| self.switch.drop_packets(peer, FAULTY, is_on));
-        match fault {
-            Fault::Stopped => self.cluster.nodes()[FAULTY].signal(if is_on { Signal::STOP } else { Signal::CONT }),
-            Fault::PacketsDropped => self.switch.part(if is_on { &[FAULTY] } else { &[] }),
-            Fault::CutOffFromPeers => {
-                drop_sent();
-                drop_received();
-            }
-            Fault::NotHeardByPeers => drop_sent(),
-            Fault::NotHearingPeers => drop_received(),
-        }
-    }
-
     /// Runs the programs through the fault, until each has asked for every key twice during it.
-    fn measure(&self, fault: Fault, programs: Vec<Request>) -> Vec<Cost> {
+    fn measure(&mut self, fault: Fault, programs: Vec<Request>) -> Vec<Cost> {
         let (is_over, counts) = (&AtomicBool::new(false), Vec::from_iter(programs.iter().map(|_| AtomicUsize::new(0))));
         let run = |mut request: Request, count: &AtomicUsize| {
             let mut cost = Cost::default();
@@ -123,7 +78,7 @@ impl Site {
         })
     }
 
-    /// Starts a program that uses `front`. `verb` is `get` or `put`.
+    /// Starts a program that uses `front`. REST and Redis clients use the first node. `verb` is `get` or `put`.
     fn program(&self, front: Front, verb: &'static str, python_path: &Path) -> Request {
         let (node, is_put) = (&self.cluster.nodes()[0], verb == "put");
         match front {
@@ -193,22 +148,31 @@ fn unpack_wheel(directory: &Path) -> bool {
 }
 
 #[test]
-#[ignore = "second tier: needs root, ip and the wheel"]
-fn the_fault_of_one_node_fails_no_get_and_only_the_write_that_was_sent_to_it() {
-    let site = match Switch::build(NODES + 1) {
-        Ok(switch) => Site::start(switch),
-        Err(why) => return skip(&format!("the cost of single faults: no networks of its own here ({why})")),
+#[ignore = "second tier: needs root, ip, nft, libfaketime and the wheel"]
+fn the_fault_of_one_of_three_nodes_fails_no_get_and_only_the_write_that_was_sent_to_it() {
+    count_failures(3);
+}
+
+/// With more nodes than replicas, a node forwards some writes.
+#[test]
+#[ignore = "second tier: needs root, ip, nft, libfaketime and the wheel"]
+fn the_fault_of_one_of_five_nodes_fails_no_get_and_only_the_write_that_was_sent_to_it() {
+    count_failures(5);
+}
+
+fn count_failures(nodes: usize) {
+    let mut site = match Site::start(nodes) {
+        Ok(site) => site,
+        Err(why) => return skip(&format!("the cost of single faults: {why}")),
     };
     let python_path = site.cluster.directory.path().join("python");
     let has_python = unpack_wheel(&python_path);
     let fronts = [Front::Rust, Front::Python, Front::Rest, Front::Redis];
     let fronts = fronts.into_iter().filter(|front| has_python || *front != Front::Python);
     let kinds: Vec<(Front, &str)> = fronts.flat_map(|front| [(front, "put"), (front, "get")]).collect();
-    let faults =
-        [Fault::Stopped, Fault::PacketsDropped, Fault::CutOffFromPeers, Fault::NotHeardByPeers, Fault::NotHearingPeers];
-    let mut excesses = Vec::new();
-    for fault in faults {
-        let costs = site.switch.at(OUTSIDE, || {
+    let (mut excesses, outside) = (Vec::new(), site.switch.place(site.outside()));
+    for (fault, loses_write) in Fault::ALL {
+        let costs = outside.run(|| {
             site.cluster.nodes().iter().for_each(TestNode::wait_until_ready);
             site.cluster.wait_until_in_sync();
             let start = |(front, verb): &(Front, &'static str)| {
@@ -216,12 +180,13 @@ fn the_fault_of_one_node_fails_no_get_and_only_the_write_that_was_sent_to_it() {
                 keys().for_each(|key| assert!(eventually(|| request(&key).is_ok()), "{front:?} cannot {verb} {key}"));
                 request
             };
-            site.measure(fault, kinds.iter().map(start).collect())
+            let programs = kinds.iter().map(start).collect();
+            site.measure(fault, programs)
         });
         for ((front, verb), Cost { failures, slowest }) in kinds.iter().zip(costs) {
             let said = format!("{fault:?}, {front:?}, {verb}: the slowest took {slowest:.0?}; failed: {failures:?}");
             println!("{said}");
-            let allowed = usize::from(*verb == "put" && *front != Front::Redis);
+            let allowed = usize::from(loses_write && *verb == "put" && *front != Front::Redis);
             excesses.extend((allowed < failures.len()).then_some(said));
         }
     }

@@ -67,13 +67,25 @@ impl Switch {
         changed.expect("the table of neighbours can be changed");
     }
 
-    /// Runs `work` in this namespace. Threads and processes that it starts stay in the namespace.
+    /// See [`Place::run`].
     pub fn at<T: Send>(&self, place: usize, work: impl FnOnce() -> T + Send) -> T {
-        let network = File::open(format!("/run/netns/{}-{place}", self.name)).expect("the place is there");
+        self.place(place).run(work)
+    }
+
+    pub fn place(&self, place: usize) -> Place {
+        Place(File::open(format!("/run/netns/{}-{place}", self.name)).expect("the place is there"))
+    }
+}
+
+/// One network namespace of a switch.
+pub struct Place(File);
+
+impl Place {
+    /// Runs `work` in this namespace. Threads and processes that it starts stay in the namespace.
+    pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         std::thread::scope(|scope| {
             let worker = scope.spawn(|| {
-                move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
-                    .expect("root may go there");
+                move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network)).expect("root may go there");
                 work()
             });
             worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
