@@ -41,6 +41,18 @@ fn a_node_starts_on_a_disk_without_any_room_and_deletes_make_some() {
 
 #[test]
 #[ignore = "second tier: needs root and loop devices"]
+fn compression_frees_space_on_a_full_disk() {
+    let Some(volume) = made(|| Volume::create(400, &[])) else { return };
+    let mut patient = patient_on(&volume, "");
+    patient.put_many("value", 150, 900_000);
+    patient.put_until_refused("more", 900_000, &[Refusal::DiskFull]);
+    assert!(patient.node().order(&["keyspace", "alter", "default", "--compression", "zstd"]).status.success());
+    came_back("compression", patient.put_until_taken("after"));
+    patient.survive(|| {});
+}
+
+#[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn decompression_leaves_space_for_puts_and_reports_its_pause() {
     let Some(volume) = made(|| Volume::create(512, &[])) else { return };
     let mut patient = patient_on(&volume, "");

@@ -314,12 +314,12 @@ pub struct DictionaryLimits {
     pub dictionary_bytes: usize,
     /// The objects from which a dictionary is trained and tested.
     pub sample_bytes: usize,
-    /// The objects that are compressed between two trainings of a keyspace, whose values may change in shape.
+    /// The most objects that are compressed between two trainings of a keyspace, whose values may change in shape.
     pub training_interval_bytes: u64,
 }
 
 impl DictionaryLimits {
-    /// A training takes about 0.1 s, which is a hundredth of the time for compressing one interval.
+    /// A training takes about 0.1 s, which is a hundredth of the time for compressing the longest interval.
     pub const DEFAULT: DictionaryLimits = DictionaryLimits {
         dictionary_bytes: DICTIONARY_BYTES,
         sample_bytes: 512 << 10,
@@ -337,7 +337,16 @@ pub const COMPRESSED_OBJECT_BYTES_MIN: usize = 96;
 pub const SAMPLE_BYTES_MAX: usize = 8 << 10;
 /// The most keyspaces for which the writer of one run collects samples at the same time.
 pub const SAMPLED_KEYSPACES_MAX: usize = 4;
-/// The most keyspaces of a shard that have a dictionary. Further ones are compressed without one.
+/// Each interval between the trainings of a keyspace is so many times the former one. It takes six to reach the longest.
+pub const TRAINING_INTERVAL_GROWTH: u64 = 4;
+/// The values of a keyspace count as changed if their compression ratio rises or falls by this factor.
+pub const CHANGED_RATIO_FACTOR: f64 = 1.15;
+/// Changed values are trained on after one in so many bytes of the interval. That bounds the cost if they always change.
+pub const CHANGED_INTERVAL_PART: u64 = 16;
+/// A run has dictionaries only for keyspaces with one in so many of its plain bytes. Deleting the dictionaries of a
+/// keyspace therefore rewrites about so many times its size at most.
+pub const DICTIONARY_RUN_PART: u64 = 256;
+/// The most keyspaces of a shard that have a dictionary. Those that gain less are compressed without one.
 pub const STORE_DICTIONARIES_MAX: usize = 32;
 /// The most dictionaries in one run: the current ones, and as many former ones.
 pub const RUN_DICTIONARIES_MAX: usize = 2 * STORE_DICTIONARIES_MAX;

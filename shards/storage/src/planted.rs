@@ -88,6 +88,8 @@ pub enum StorageBug {
     DigestOfCompressedBytes,
     /// Planted bug: a keyspace takes over the dictionary of a dropped keyspace with the same name.
     DictionaryOutlivesKeyspace,
+    /// Planted bug: a change of the compression ratio does not bring the next training forward.
+    TrainingIgnoresChange,
 }
 
 #[cfg(feature = "planted")]

@@ -319,3 +319,144 @@ fn a_run_of_version_2_is_read_as_it_was_written() {
     assert_eq!(damaged(&store, &model), 0);
     assert!(ratio(&store).is_some_and(|ratio| 1.5 < ratio), "{:?}", ratio(&store));
 }
+
+/// Opens a store whose regular trainings are as far apart as those of a node, and compresses these keyspaces.
+fn open_with(disk: &TracedDisk, names: &[String]) -> Store {
+    let dictionaries = DictionaryLimits { training_interval_bytes: 1 << 30, ..DICTIONARIES };
+    let limits = RunLimits { dictionaries, ..RunLimits::default() };
+    let mut store = RunStore::with_limits(disk.clone(), limits, usize::MAX).expect("opened");
+    store.set_compression(names.iter().map(|name| (name.clone().into_bytes(), 5)).collect());
+    store
+}
+
+fn names(count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("part{number:03}")).collect()
+}
+
+/// Flushes one run. Each of `parts` is a keyspace, its number of new keys, and the common part of their objects.
+fn load<'a>(store: &mut Store, parts: impl IntoIterator<Item = (&'a str, usize, Vec<u8>)>) {
+    let (mut lsn, mut records) = (store.durable_upto().expect("readable").0, Vec::new());
+    for (name, count, common) in parts {
+        for _ in 0..count {
+            lsn += 1;
+            let routed = [&[name.len() as u8, 0], name.as_bytes(), b"k"].concat();
+            records.push((lsn, routed, Bytes::from([lsn.to_string().as_bytes(), &common].concat())));
+        }
+    }
+    let entries = records.iter().map(|(lsn, routed, object)| SortedEntry {
+        token: u128::from(lsn.wrapping_mul(0x9E37_79B9_7F4A_7C15)) << 64,
+        routed,
+        object: Some(object),
+        lsn: Lsn(*lsn),
+    });
+    write_checkpoint(store, &table_of(entries, Lsn(lsn))).expect("written");
+}
+
+/// The stored bytes of each object that `add` writes to the keyspace `name`, if it writes `count` of them.
+fn bytes_each(store: &mut Store, name: &str, count: u64, add: impl FnOnce(&mut Store)) -> u64 {
+    let stored = |store: &Store| store.compressed_bytes().get(name.as_bytes()).map_or(0, |bytes| bytes.stored);
+    let before = stored(store);
+    add(store);
+    stored(store).saturating_sub(before) / count
+}
+
+#[test]
+fn ending_the_compression_of_a_tiny_keyspace_rewrites_no_large_run() {
+    // With 8 objects the keyspace has a dictionary, with 2 it has none.
+    for count in [2, 8] {
+        let disk = TracedDisk::default();
+        let mut store = open_with(&disk, &["trial".to_owned()]);
+        load(&mut store, [("trial", count, common_part(1))]);
+        (0..11).for_each(|_| load(&mut store, [("bulk", 500, vec![7; 1500])]));
+        store.compact().expect("merged");
+        let before = runs(&disk);
+        store.set_compression(BTreeMap::new());
+        store.compact().expect("nothing to do");
+        assert_eq!((runs(&disk), store.sizes().is_expansion_paused), (before, false), "{count} objects");
+    }
+}
+
+#[test]
+fn a_setting_reaches_data_that_is_divided_among_many_small_keyspaces() {
+    let (disk, names) = (TracedDisk::default(), names(100));
+    let mut store = open_with(&disk, &[]);
+    load(&mut store, names.iter().map(|name| (name.as_str(), 4, vec![7; 400])));
+    let plain_bytes = store.sizes().disk_bytes;
+    let mut store = open_with(&disk, &names);
+    store.compact().expect("rewritten");
+    assert!(store.sizes().disk_bytes < plain_bytes / 2, "{:?} of {plain_bytes}", store.sizes());
+    store.set_compression(BTreeMap::new());
+    store.compact().expect("rewritten");
+    assert_eq!(store.sizes().disk_bytes, plain_bytes);
+}
+
+/// The stored bytes of each object of a new shape, after `earlier` objects of another one.
+fn bytes_after_change(earlier: usize, is_restarted: bool) -> u64 {
+    let (disk, names) = (TracedDisk::default(), ["shop".to_owned()]);
+    let mut store = open_with(&disk, &names);
+    load(&mut store, [("shop", earlier, common_part(1))]);
+    if is_restarted {
+        store = open_with(&disk, &names);
+    }
+    bytes_each(&mut store, "shop", 2000, |store| load(store, [("shop", 2000, common_part(2))]))
+}
+
+#[test]
+fn the_dictionary_of_earlier_values_is_replaced_soon_also_after_a_start() {
+    for (earlier, is_restarted) in [(8, false), (8, true), (2000, false), (2000, true)] {
+        let bytes = bytes_after_change(earlier, is_restarted);
+        assert!(bytes < 80, "{bytes} bytes after {earlier} objects, restarted: {is_restarted}");
+    }
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn a_training_that_ignores_changed_values_is_found() {
+    use rondo_storage::planted::{StorageBug, plant};
+    plant(Some(StorageBug::TrainingIgnoresChange));
+    let bytes = bytes_after_change(2000, false);
+    plant(None);
+    assert!(80 <= bytes, "{bytes}");
+}
+
+#[test]
+fn merges_train_a_dictionary_if_checkpoints_are_too_small_for_that() {
+    let mut store = open_with(&TracedDisk::default(), &["shop".to_owned()]);
+    load(&mut store, [("shop", 8, common_part(1))]);
+    for _ in 0..48 {
+        load(&mut store, [("shop", 3, common_part(2))]);
+        store.compact().expect("merged");
+    }
+    let bytes = bytes_each(&mut store, "shop", 3, |store| load(store, [("shop", 3, common_part(2))]));
+    assert!(bytes < 80, "{bytes}");
+}
+
+#[test]
+fn a_large_keyspace_gets_a_dictionary_although_small_ones_came_first() {
+    let (disk, names) = (TracedDisk::default(), names(41));
+    let (mut store, last) = (open_with(&disk, &names), names[40].as_str());
+    for (shape, name) in (1..).zip(&names[..40]) {
+        load(&mut store, [(name.as_str(), 8, common_part(shape))]);
+    }
+    let bytes = bytes_each(&mut store, last, 1000, |store| load(store, [(last, 1000, common_part(50))]));
+    assert!(bytes < 80, "{bytes}");
+    let mut store = open_with(&disk, &names);
+    let bytes = bytes_each(&mut store, last, 3, |store| load(store, [(last, 3, common_part(50))]));
+    assert!(bytes < 80, "{bytes} after a start");
+}
+
+#[test]
+fn compression_frees_space_on_a_disk_that_is_full_or_almost_full() {
+    // The data takes 8 MB. The limit for puts is an eighth of the disk.
+    for (free, is_full) in [(600_000, true), (1_400_000, false)] {
+        let disk = TracedDisk::default();
+        let mut store = open_with(&disk, &[]);
+        (0..8).for_each(|_| load(&mut store, [("shop", 100, vec![7; 10_000])]));
+        let plain_bytes = store.sizes().disk_bytes;
+        disk.limit(disk.files().values().map(Vec::len).sum::<usize>() + free);
+        store.set_full(is_full);
+        set(&mut store, Some(5));
+        store.compact().expect("rewritten");
+        assert!(store.sizes().disk_bytes < plain_bytes / 4, "full: {is_full}, {:?}", store.sizes());
+    }
+}

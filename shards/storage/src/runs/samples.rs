@@ -56,7 +56,7 @@ pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
 /// A table with one trained dictionary, and an object that was compressed with it.
 static COMPRESSED: LazyLock<(DictionaryTable, Vec<u8>)> = LazyLock::new(|| {
     let library = Library::default();
-    library.set([(b"k".to_vec(), 3)].into(), [].into_iter(), 0);
+    library.set([(b"k".to_vec(), 3)].into(), [].into_iter());
     let limits = DictionaryLimits { dictionary_bytes: 400, sample_bytes: 4000, training_interval_bytes: u64::MAX };
     let mut compressor = Compressor::new(&library, limits).expect("a keyspace is compressed");
     let mut compress = |number: u32| {

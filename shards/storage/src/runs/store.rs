@@ -329,8 +329,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     }
 
     fn set_compression(&mut self, settings: CompressionSettings) {
-        let (run_set, interval) = (self.state.run_set(), self.state.limits.dictionaries.training_interval_bytes);
-        self.state.library.set(settings, run_set.parts.iter().map(|part| part.run.table()), interval);
+        self.state.library.set(settings, self.state.run_set().parts.iter().map(|part| part.run.table()));
         self.state.signal.wake();
     }
 

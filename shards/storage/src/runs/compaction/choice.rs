@@ -36,7 +36,8 @@ pub(in crate::runs) struct Segment {
     pub(in crate::runs) lacks_filter: bool,
     /// True if the run's file is unencrypted although new files are encrypted.
     pub(in crate::runs) awaits_encryption: bool,
-    /// True if the run does not match the compression settings, or has damaged dictionaries.
+    /// True if the run does not match the compression settings, or has damaged dictionaries. On a full disk it is
+    /// true only if compression may shrink the run.
     pub(in crate::runs) awaits_compression: bool,
 }
 
@@ -113,7 +114,7 @@ pub(in crate::runs) fn due_merges(
             if !is_full && segment.awaits_encryption {
                 add(top, Reason::Encryption);
             }
-            if !is_full && segment.awaits_compression {
+            if segment.awaits_compression {
                 add(top, Reason::Compression);
             }
         }

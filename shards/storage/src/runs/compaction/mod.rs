@@ -28,7 +28,7 @@ use expansion::only_expands;
 use pressure::{FULL_SPEED, pressure};
 use rondo_protocol::probe::{self, Probe};
 use rondo_protocol::ring::TokenRange;
-use room::{Fit, fit};
+use room::{Fit, fit, fit_shrinking};
 use std::io;
 
 /// The outcome of a step of compaction.
@@ -74,7 +74,7 @@ impl<D: RunDisk> StoreState<D> {
         self.survey(run_set, &settings)?;
         let (horizon, is_full) = (self.horizon.load(Ordering::Relaxed), self.is_full());
         let weigh = |run: usize, tokens| run_set.parts[run].run.weight(tokens, horizon);
-        let due = due_merges(&segments_of(run_set, &settings), weigh, &self.limits, is_full);
+        let due = due_merges(&segments_of(run_set, &settings, is_full), weigh, &self.limits, is_full);
         let (space, mut cut) = (self.disk.space(), None);
         let mut whole = None;
         self.note_pause(run_set, &due, &settings, space);
@@ -82,6 +82,9 @@ impl<D: RunDisk> StoreState<D> {
             let (fitting, expansion) = match self.fit_expanded(run_set, merge, &settings, space) {
                 Some(fitting) => (fitting, Expansion::Now),
                 None if only_expands(run_set, merge, &settings) => (Fit::None, Expansion::Deferred),
+                None if !is_full && shrinks(run_set, merge, &settings) => {
+                    (fit_shrinking(output_bytes(run_set, merge), space, &self.limits), Expansion::Deferred)
+                }
                 None => (fit(output_bytes(run_set, merge), space, is_full, &self.limits), Expansion::Deferred),
             };
             match fitting {
@@ -113,11 +116,15 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings) -> Vec<Segment> {
+fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings, is_full: bool) -> Vec<Segment> {
     let mut segments = Vec::new();
     for (run, part) in run_set.parts.iter().enumerate() {
         let area = part.run.name.area;
-        let awaits_compression = part.awaits_compression(settings) || 1.0 < part.expansion(settings);
+        let awaits_compression = if is_full {
+            part.may_shrink(settings)
+        } else {
+            part.awaits_compression(settings) || part.awaits_expansion(settings)
+        };
         segments.extend(part.live.iter().map(|&tokens| Segment {
             area: Area { tokens, ..area },
             run,
@@ -128,6 +135,11 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>, settings: &CompressionSettings) 
         }));
     }
     segments
+}
+
+/// True if the purpose of the merge is to compress plain records.
+fn shrinks<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge, settings: &CompressionSettings) -> bool {
+    merge.reason == Reason::Compression && run_set.within(merge.area).any(|part| part.may_shrink(settings))
 }
 
 fn may_punch<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge) -> bool {

@@ -56,6 +56,16 @@ pub(in crate::runs) fn fit_growth(
     usable.map_or(Fit::None, |usable| fit_half(bytes, usable, limits))
 }
 
+/// Like [`fit`] on a disk that accepts puts, for a merge that compresses records. Such a merge frees space, so it
+/// continues in small files just above the limit for puts, where others wait.
+pub(in crate::runs) fn fit_shrinking(bytes: u64, space: Option<DiskSpace>, limits: &RunLimits) -> Fit {
+    let usual = fit(bytes, space, false, limits);
+    let (Fit::None, Some(space)) = (usual, space) else { return usual };
+    let (free, limit) = (space.free_bytes.saturating_sub(HEAD_BYTES), space.puts_limit(MERGE_FREE_BYTES));
+    let piece = (free.saturating_sub(limit) / 2).max(limit / 16).max(CUT_FREE_BYTES_MIN / 2).min(free / 2);
+    choose(bytes, piece, piece, CUT_FREE_BYTES_MIN / 2, limits)
+}
+
 fn fit_half(bytes: u64, usable: u64, limits: &RunLimits) -> Fit {
     choose(bytes, usable / 2, usable / 2, (limits.piece_bytes / 16).max(1), limits)
 }

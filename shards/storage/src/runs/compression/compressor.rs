@@ -1,17 +1,20 @@
 //! Compresses the objects of one run while it is written, and builds the run's dictionary table.
 //!
-//! If a training is due, the first objects of a keyspace are its samples. They are compressed with the former
+//! If a training is due, the next objects of a keyspace are its samples. They are compressed with the former
 //! dictionary, or without one. A quarter of the samples is kept out of the training, and decides whether the new
 //! dictionary is better.
+//!
+//! A keyspace with a tiny part of the run uses no dictionary in it. The run would have to be rewritten to delete that
+//! dictionary, and a small keyspace has keys in most runs.
 
 use super::dictionary::Dictionary;
-use super::library::{CurrentDictionary, Library};
+use super::library::{CurrentDictionary, Library, Training};
 use super::table::{DictionaryTable, TableDictionary, TableKeyspace};
 use super::{CompressedBytes, CompressionSettings};
 use crate::keys::keyspace_of_stored;
 use crate::limits::{
-    COMPRESSED_OBJECT_BYTES_MIN, COMPRESSION_LEVEL, DictionaryLimits, RUN_DICTIONARIES_MAX, SAMPLE_BYTES_MAX,
-    SAMPLED_KEYSPACES_MAX, STORE_DICTIONARIES_MAX,
+    COMPRESSED_OBJECT_BYTES_MIN, COMPRESSION_LEVEL, DICTIONARY_RUN_PART, DictionaryLimits, RUN_DICTIONARIES_MAX,
+    SAMPLE_BYTES_MAX, SAMPLED_KEYSPACES_MAX, STORE_DICTIONARIES_MAX,
 };
 use crate::planted::{StorageBug, is_planted};
 use crate::runs::file::record::{Codec, Entry, Kind, Record};
@@ -27,7 +30,7 @@ const RANDOM_DISTINCT_BYTES_MIN: u32 = 88;
 
 /// The epoch that a run lists for a keyspace whose compression is off. No setting has it, so the run stays due for a
 /// rewrite, and its dictionaries never serve new objects.
-const SINCE_OFF: u64 = 0;
+pub(super) const SINCE_OFF: u64 = 0;
 
 pub(crate) struct Compressor {
     library: Library,
@@ -39,6 +42,8 @@ pub(crate) struct Compressor {
     indexes: BTreeMap<Vec<u8>, usize>,
     /// Like `indexes`, for the keyspaces whose compression is off. `None` if their records are decompressed.
     off_indexes: Option<BTreeMap<Vec<u8>, usize>>,
+    /// The plain size of the objects of all keyspaces so far.
+    plain_bytes: u64,
     context: CCtx<'static>,
     frame: Vec<u8>,
 }
@@ -50,7 +55,10 @@ struct KeyspaceState {
     encoder: Option<CDict<'static>>,
     /// `None` unless a training is due.
     samples: Option<Samples>,
-    compressed_bytes: u64,
+    /// True once the keyspace has had a large enough part of the run to use and train dictionaries.
+    is_significant: bool,
+    /// The compressed objects that the library has not counted yet.
+    unreported: CompressedBytes,
 }
 
 #[derive(Default)]
@@ -74,13 +82,16 @@ impl Compressor {
 
     fn with(library: &Library, settings: Arc<CompressionSettings>, limits: DictionaryLimits) -> Compressor {
         let (table, states, indexes, off_indexes, context, frame) = Default::default();
-        Compressor { library: library.clone(), settings, limits, table, states, indexes, off_indexes, context, frame }
+        let library = library.clone();
+        Compressor { library, settings, limits, table, states, indexes, off_indexes, plain_bytes: 0, context, frame }
     }
 
     /// Returns the compressed form of `object`. `None` if its keyspace is not compressed, or if it does not shrink by
     /// an eighth.
     pub(crate) fn compress(&mut self, key: &[u8], object: &[u8]) -> Option<(Codec, &[u8])> {
+        self.plain_bytes += object.len() as u64;
         let keyspace = self.keyspace(key)?;
+        self.weigh(keyspace, object.len() as u64);
         let is_promising = COMPRESSED_OBJECT_BYTES_MIN <= object.len() && !looks_random(object);
         let codec = is_promising.then(|| self.shrink(keyspace, object)).flatten();
         let stored = if codec.is_some() { self.frame.len() } else { object.len() };
@@ -91,30 +102,49 @@ impl Compressor {
     /// Decides whether the payload of `record` is copied unchanged from a run with the table `source`. If so, returns
     /// its codec in this run. Otherwise the caller must pass the plain object to [`Compressor::compress`].
     pub(crate) fn keep(&mut self, record: &Record, entry: &Entry, source: &DictionaryTable) -> Option<Codec> {
-        let Some(keyspace) = (record.kind() == Kind::Object).then(|| self.keyspace(record.key())).flatten() else {
-            return self.keep_while_off(record, entry, source);
+        let plain_bytes = u64::from(entry.plain_bytes).max(record.payload().len() as u64);
+        self.plain_bytes += plain_bytes;
+        let codec = match (record.kind() == Kind::Object).then(|| self.keyspace(record.key())).flatten() {
+            Some(keyspace) => self.keep_while_on(keyspace, record, entry, source),
+            None => self.keep_while_off(record, entry, source),
         };
-        let state = &self.states[keyspace];
-        let codec = match record.codec() {
-            Codec::Plain => return None,
-            Codec::Zstd if state.current.dictionary.is_some() || state.samples.is_some() => return None,
-            Codec::Zstd => Codec::Zstd,
-            Codec::Dictionary(index) => self.keep_dictionary(keyspace, source, usize::from(index))?,
-        };
-        let bytes = CompressedBytes { plain: entry.plain_bytes.into(), stored: record.payload().len() as u64 };
-        self.count(keyspace, Some(codec), bytes);
-        Some(codec)
+        if codec.is_none() {
+            // `compress` counts the object.
+            self.plain_bytes -= plain_bytes;
+        }
+        codec
     }
 
     pub(crate) fn finish(mut self) -> DictionaryTable {
         for (keyspace, state) in self.table.keyspaces.iter().zip(&self.states) {
-            self.library.note_compressed(&keyspace.name, state.compressed_bytes);
+            self.library.note_compressed(&keyspace.name, keyspace.since, state.unreported, self.limits);
         }
         if is_planted(StorageBug::MergeDropsDictionary) {
             let has_compressed = |entry: &TableDictionary| self.states[entry.keyspace].encoder.is_some();
             self.table.dictionaries.retain(has_compressed);
         }
         self.table
+    }
+
+    /// Like [`Compressor::keep`], for an object of a compressed keyspace.
+    fn keep_while_on(
+        &mut self,
+        keyspace: usize,
+        record: &Record,
+        entry: &Entry,
+        source: &DictionaryTable,
+    ) -> Option<Codec> {
+        let bytes = CompressedBytes { plain: entry.plain_bytes.into(), stored: record.payload().len() as u64 };
+        self.weigh(keyspace, bytes.plain);
+        let state = &self.states[keyspace];
+        let has_dictionary = state.is_significant && state.current.dictionary.is_some();
+        let codec = match record.codec() {
+            Codec::Plain => None,
+            Codec::Zstd => (!has_dictionary && !self.takes_samples(keyspace)).then_some(Codec::Zstd),
+            Codec::Dictionary(index) => self.keep_dictionary(keyspace, source, usize::from(index)),
+        }?;
+        self.count(keyspace, Some(codec), bytes);
+        Some(codec)
     }
 
     /// Like [`Compressor::keep`], for a record that the settings do not compress.
@@ -150,12 +180,30 @@ impl Compressor {
             return Some(*index);
         }
         let since = *self.settings.get(name)?;
-        let current = self.library.current(name, since);
         self.table.keyspaces.push(TableKeyspace { name: name.to_vec(), since, bytes: CompressedBytes::default() });
-        let samples = (current.bytes_until_training == 0).then(Samples::default);
-        self.states.push(KeyspaceState { current, encoder: None, samples, compressed_bytes: 0 });
-        self.indexes.insert(name.to_vec(), self.states.len() - 1);
-        Some(self.states.len() - 1)
+        self.states.push(KeyspaceState::default());
+        let index = self.states.len() - 1;
+        self.indexes.insert(name.to_vec(), index);
+        self.refresh(index);
+        Some(index)
+    }
+
+    /// Reports to the library, and takes the current dictionary from it. Another thread may have trained one.
+    fn refresh(&mut self, keyspace: usize) {
+        let (TableKeyspace { name, since, .. }, state) = (&self.table.keyspaces[keyspace], &mut self.states[keyspace]);
+        self.library.note_compressed(name, *since, core::mem::take(&mut state.unreported), self.limits);
+        let (current, is_training_due) = self.library.current(name, *since);
+        if current.dictionary.as_ref().map(Arc::as_ptr) != state.current.dictionary.as_ref().map(Arc::as_ptr) {
+            state.encoder = None;
+        }
+        state.current = current;
+        state.samples = is_training_due.then(|| state.samples.take().unwrap_or_default());
+    }
+
+    /// Updates whether the keyspace is significant, given its next object of `plain_bytes` bytes.
+    fn weigh(&mut self, keyspace: usize, plain_bytes: u64) {
+        let own_bytes = self.table.keyspaces[keyspace].bytes.plain + plain_bytes;
+        self.states[keyspace].is_significant |= self.plain_bytes <= own_bytes * DICTIONARY_RUN_PART;
     }
 
     fn count(&mut self, keyspace: usize, codec: Option<Codec>, bytes: CompressedBytes) {
@@ -168,17 +216,28 @@ impl Compressor {
 
     /// Compresses `object` into `frame`. Returns `None` if that saves too little.
     fn shrink(&mut self, keyspace: usize, object: &[u8]) -> Option<Codec> {
-        self.sample(keyspace, object);
-        let state = &mut self.states[keyspace];
-        state.compressed_bytes += object.len() as u64;
-        if state.encoder.is_none() {
-            state.encoder = state.current.dictionary.as_ref().and_then(|dictionary| dictionary.encoder());
+        if self.limits.sample_bytes as u64 <= self.states[keyspace].unreported.plain {
+            self.refresh(keyspace);
         }
-        let length = compress(&mut self.context, state.encoder.as_ref(), object, &mut self.frame)?;
+        self.sample(keyspace, object);
+        let (state, listed) = (&mut self.states[keyspace], &self.table.dictionaries);
+        let has_slot = |dictionary: &Arc<Dictionary>| {
+            listed.len() < RUN_DICTIONARIES_MAX || listed.iter().any(|known| known.is(keyspace, dictionary))
+        };
+        let dictionary = state.current.dictionary.clone().filter(|it| state.is_significant && has_slot(it));
+        if state.encoder.is_none() {
+            state.encoder = dictionary.as_ref().and_then(|dictionary| dictionary.encoder());
+        }
+        let encoder = state.encoder.as_ref().filter(|_| dictionary.is_some());
+        let length = compress(&mut self.context, encoder, object, &mut self.frame)?;
+        if state.is_significant {
+            let bytes = CompressedBytes { plain: object.len() as u64, stored: length as u64 };
+            state.unreported = state.unreported.and(bytes);
+        }
         if object.len() - object.len() / 8 < length {
             return None;
         }
-        match state.encoder.as_ref().and(state.current.dictionary.clone()) {
+        match encoder.and(dictionary) {
             Some(dictionary) => {
                 let generation = state.current.generation;
                 self.list(TableDictionary { keyspace, generation, served_bytes: 0, dictionary }, RUN_DICTIONARIES_MAX)
@@ -192,8 +251,13 @@ impl Compressor {
         let (entry, current) = (source.dictionaries.get(index)?, &self.states[keyspace].current);
         let is_current = current.dictionary.as_ref().is_some_and(|current| Arc::ptr_eq(current, &entry.dictionary));
         let is_common = 2 * self.limits.sample_bytes as u64 <= entry.served_bytes;
-        if source.keyspaces[entry.keyspace].since != self.table.keyspaces[keyspace].since || !is_current && !is_common {
+        let is_outdated = source.keyspaces[entry.keyspace].since != self.table.keyspaces[keyspace].since;
+        if is_outdated || !self.states[keyspace].is_significant || !is_current && !is_common {
             probe::reach(Probe::DictionaryRetired);
+            return None;
+        }
+        // A keyspace may have too few objects for a training in each checkpoint, so merges supply samples too.
+        if is_current && self.takes_samples(keyspace) {
             return None;
         }
         let count_max = RUN_DICTIONARIES_MAX - if is_current { 0 } else { STORE_DICTIONARIES_MAX };
@@ -203,10 +267,7 @@ impl Compressor {
     /// Returns the codec for a dictionary, and adds it to the table unless that has `count_max` dictionaries.
     fn list(&mut self, entry: TableDictionary, count_max: usize) -> Option<Codec> {
         let listed = &mut self.table.dictionaries;
-        let is_same = |known: &TableDictionary| {
-            known.keyspace == entry.keyspace && Arc::ptr_eq(&known.dictionary, &entry.dictionary)
-        };
-        let index = listed.iter().position(is_same).or_else(|| {
+        let index = listed.iter().position(|known| known.is(entry.keyspace, &entry.dictionary)).or_else(|| {
             let index = Some(listed.len()).filter(|count| *count < count_max)?;
             listed.push(entry);
             Some(index)
@@ -214,13 +275,28 @@ impl Compressor {
         Some(Codec::Dictionary(index as u8))
     }
 
+    /// True if a training is due, and there is memory for its samples. For that it may discard the samples of a much
+    /// smaller keyspace, which might never have enough.
+    fn takes_samples(&mut self, keyspace: usize) -> bool {
+        let has_samples = |state: &KeyspaceState| state.samples.as_ref().is_some_and(|them| !them.lengths.is_empty());
+        let state = &self.states[keyspace];
+        if state.samples.is_none() || !state.is_significant {
+            return false;
+        }
+        let sampled = || (0..self.states.len()).filter(|other| has_samples(&self.states[*other]));
+        if has_samples(state) || sampled().count() < SAMPLED_KEYSPACES_MAX {
+            return true;
+        }
+        let size = |index: &usize| self.table.keyspaces[*index].bytes.plain;
+        let smaller = sampled().min_by_key(size).filter(|smallest| 2 * size(smallest) < size(&keyspace));
+        let Some(smaller) = smaller else { return false };
+        self.states[smaller].samples = Some(Samples::default());
+        true
+    }
+
     /// Adds `object` to the samples if a training is due, and trains once there are enough.
     fn sample(&mut self, keyspace: usize, object: &[u8]) {
-        let has_samples = |state: &&KeyspaceState| state.samples.as_ref().is_some_and(|them| !them.lengths.is_empty());
-        let state = &self.states[keyspace];
-        if state.samples.is_none()
-            || !has_samples(&state) && SAMPLED_KEYSPACES_MAX <= self.states.iter().filter(has_samples).count()
-        {
+        if !self.takes_samples(keyspace) {
             return;
         }
         let samples = self.states[keyspace].samples.get_or_insert_default();
@@ -244,14 +320,22 @@ impl Compressor {
             };
             objects.map(size).sum::<usize>()
         };
-        let former = size_with(self.states[keyspace].current.dictionary.as_ref());
+        let without = size_with(None);
+        let former = self.states[keyspace].current.dictionary.as_ref().map_or(without, |it| size_with(Some(it)));
         let candidate = Dictionary::train(training_set, trained, self.limits.dictionary_bytes);
         // Each further dictionary takes memory, so it must save a twentieth.
-        let better = candidate.filter(|candidate| 20 * size_with(Some(candidate)) <= 19 * former);
+        let better = candidate.map(|it| (size_with(Some(&it)), it)).filter(|(size, _)| 20 * size <= 19 * former);
         better.iter().for_each(|_| probe::reach(Probe::DictionaryTrained));
-        let (TableKeyspace { name, since, .. }, state) = (&self.table.keyspaces[keyspace], &mut self.states[keyspace]);
-        self.library.note_training(name, *since, better, self.limits.training_interval_bytes);
-        (state.current, state.encoder, state.compressed_bytes) = (self.library.current(name, *since), None, 0);
+        let (best, tested_bytes) = (better.as_ref().map_or(former, |(size, _)| *size), test_set.len() as f64);
+        let TableKeyspace { name, since, bytes } = &self.table.keyspaces[keyspace];
+        let training = Training {
+            better: better.map(|(size, dictionary)| (dictionary, tested_bytes / size as f64)),
+            saving: without.saturating_sub(best) as f64 / tested_bytes,
+            plain_bytes: bytes.plain,
+        };
+        self.library.note_training(name, *since, training, self.limits);
+        self.states[keyspace].unreported = CompressedBytes::default();
+        self.refresh(keyspace);
     }
 }
 

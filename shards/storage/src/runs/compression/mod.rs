@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! settings ─► library: the current dictionary of each keyspace ─► compressor of a run ─► records, and their table
-//!                 ╰◄── trained on the first objects that a compressor sees, or found in the runs at a start
+//!                 ╰◄── trained by a compressor when the schedule says so, or found in the runs at a start
 //! ```
 //! Invariants:
 //!
@@ -19,6 +19,7 @@ mod compressor;
 mod dictionary;
 mod library;
 mod run_survey;
+mod schedule;
 mod settings;
 mod survey;
 mod table;

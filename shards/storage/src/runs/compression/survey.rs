@@ -1,12 +1,17 @@
 //! Finds the runs that compaction must rewrite for the sake of compression, and sums what compression saves.
 //!
-//! A run is rewritten in three cases:
-//! - It has compressed objects of a keyspace whose compression has been turned off since, or that was dropped.
-//!   This rewrite grows the data, and waits for disk space.
-//! - It was written without compression for a keyspace that has it now, and that keyspace is a noticeable part of it.
-//!   Smaller parts wait for the next merge, because a rewrite would gain too little.
+//! A run is rewritten in four cases:
+//! - A noticeable part of it is plain, although the keyspaces of that part have compression on.
+//! - A noticeable part of it is compressed, although its keyspaces have compression off or were dropped. This rewrite
+//!   grows the data, and waits for disk space.
+//! - It has a dictionary of a keyspace whose compression has been turned off since, or that was dropped.
 //! - A copy of its dictionary table is damaged. The dictionaries are in memory, so no other replica is needed.
+//!
+//! Each part is the sum over its keyspaces. A smaller part waits for the next merge, because a rewrite would change too
+//! little.
 
+use super::compressor::SINCE_OFF;
+use super::table::TableKeyspace;
 use super::{CompressedBytes, CompressionSettings};
 use crate::keys::keyspace_of_stored;
 use crate::panics::lock;
@@ -21,20 +26,40 @@ use std::io;
 
 /// The number of blocks of a run's key index from which its keyspaces are estimated. Each has about 100 keys.
 const SAMPLED_STRETCHES: usize = 8;
-/// A keyspace is a noticeable part of a run if it has one in so many of its bytes.
-const NOTICEABLE_PART: u64 = 32;
+/// The smallest part of a run that is worth a rewrite.
+const NOTICEABLE_SHARE: f64 = 1.0 / 32.0;
 
 impl<D: RunDisk> Part<D> {
-    /// True if the run must be rewritten, for another reason than [`Part::expansion`]. It must have been examined by
-    /// [`StoreState::survey`].
+    /// True if the run must be rewritten, for another reason than [`Part::awaits_expansion`]. It must have been
+    /// examined by [`StoreState::survey`].
     pub(crate) fn awaits_compression(&self, settings: &CompressionSettings) -> bool {
-        let (table, survey) = (self.run.table(), &self.run.survey);
-        let mut outdated =
-            table.keyspaces.iter().filter(|known| settings.get(&known.name).is_some_and(|since| *since != known.since));
-        let mut noticeable = survey.shares.get().into_iter().flat_map(BTreeMap::keys);
-        outdated.any(|known| known.bytes.stored < known.bytes.plain)
-            || noticeable.any(|name| settings.contains_key(name) && table.keyspace(name).is_none())
-            || *lock(&survey.is_table_intact) == Some(false)
+        let is_outdated = |known: &TableKeyspace| settings.get(&known.name).is_some_and(|since| *since != known.since);
+        self.may_shrink(settings)
+            || self.dictionary_owners().any(is_outdated)
+            || *lock(&self.run.survey.is_table_intact) == Some(false)
+    }
+
+    /// True if a noticeable part of the run was written without the compression that `settings` ask for.
+    pub(crate) fn may_shrink(&self, settings: &CompressionSettings) -> bool {
+        let plain_share = |(name, share): (&Vec<u8>, &f64)| match self.run.table().keyspace(name) {
+            None => *share,
+            Some(known) if known.since == SINCE_OFF => {
+                (share - known.bytes.stored as f64 / self.run.record_bytes() as f64).max(0.0)
+            }
+            Some(_) => 0.0,
+        };
+        let shares = self.run.survey.shares.get().into_iter().flatten();
+        NOTICEABLE_SHARE <= shares.filter(|(name, _)| settings.contains_key(*name)).map(plain_share).sum()
+    }
+
+    /// True if the run must be rewritten because of keyspaces whose compression is off.
+    pub(crate) fn awaits_expansion(&self, settings: &CompressionSettings) -> bool {
+        let is_off = |known: &TableKeyspace| !settings.contains_key(&known.name);
+        let keyspaces = self.run.table().keyspaces.iter();
+        let compressed = keyspaces.filter(|known| is_off(known) && known.bytes.stored < known.bytes.plain);
+        let plain_bytes: f64 = compressed.map(|known| known.bytes.plain as f64).sum();
+        let expanded_bytes = self.expansion(settings) * self.run.record_bytes() as f64;
+        NOTICEABLE_SHARE * expanded_bytes < plain_bytes || self.dictionary_owners().any(is_off)
     }
 
     /// The factor by which the run's records grow if they are rewritten with `settings`; at least 1.
@@ -42,6 +67,11 @@ impl<D: RunDisk> Part<D> {
         let off = self.run.table().keyspaces.iter().filter(|known| !settings.contains_key(&known.name));
         let more: f64 = off.map(|known| known.bytes.plain.saturating_sub(known.bytes.stored) as f64).sum();
         1.0 + more / self.run.record_bytes() as f64
+    }
+
+    fn dictionary_owners(&self) -> impl Iterator<Item = &TableKeyspace> {
+        let table = self.run.table();
+        table.dictionaries.iter().map(|entry| &table.keyspaces[entry.keyspace])
     }
 
     fn sample_keyspaces(&self) -> io::Result<BTreeMap<Vec<u8>, f64>> {
@@ -60,14 +90,14 @@ impl<D: RunDisk> Part<D> {
                 }
             }
         }
-        let noticeable = objects.into_iter().filter(|(_, bytes)| records <= bytes * NOTICEABLE_PART);
-        Ok(noticeable.map(|(name, bytes)| (name, bytes as f64 / records as f64)).collect())
+        Ok(objects.into_iter().map(|(name, bytes)| (name, bytes as f64 / records as f64)).collect())
     }
 }
 
 impl<D: RunDisk> StoreState<D> {
     /// Examines the runs that are new, or whose tables are to be checked again.
     pub(crate) fn survey(&self, run_set: &RunSet<D>, settings: &CompressionSettings) -> io::Result<()> {
+        self.library.measure(run_set.parts.iter().map(|part| part.run.table()));
         for part in &run_set.parts {
             let survey = &part.run.survey;
             if !settings.is_empty() && survey.shares.get().is_none() {

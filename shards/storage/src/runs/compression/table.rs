@@ -42,6 +42,12 @@ pub(super) struct TableDictionary {
     pub(super) dictionary: Arc<Dictionary>,
 }
 
+impl TableDictionary {
+    pub(super) fn is(&self, keyspace: usize, dictionary: &Arc<Dictionary>) -> bool {
+        self.keyspace == keyspace && Arc::ptr_eq(&self.dictionary, dictionary)
+    }
+}
+
 impl DictionaryTable {
     pub(crate) fn is_empty(&self) -> bool {
         self.keyspaces.is_empty()
