@@ -93,9 +93,9 @@ impl Summary {
             // Do not report the unreachable nodes separately: the message about the lost quorum already names them.
             troubles.remove(&Trouble::OutOfReach);
         }
-        // Versions in the future keep the other replicas from catching up, so they are named first.
+        // Versions in the future and a paused move keep replicas from catching up, so they are named first.
         let mut troubles = Vec::from_iter(troubles);
-        troubles.sort_by_key(|(trouble, _)| match *trouble == Trouble::FutureVersions {
+        troubles.sort_by_key(|(trouble, _)| match [Trouble::FutureVersions, Trouble::MovePaused].contains(trouble) {
             true => (Trouble::Behind, 0),
             false => (*trouble, 1),
         });
@@ -243,6 +243,12 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
                  for puts."),
             "Requests are served. Delete data, enlarge the disk or add nodes, and it continues by itself; or turn the \
              compression of that keyspace on again."
+                .into(),
+        ),
+        Trouble::MovePaused => (
+            format!("The move of keys to {list} is paused, because it would leave too little disk space for puts."),
+            "Requests are served. Delete data or enlarge the disk, and it continues by itself. Or cancel it with `rondo \
+             cluster abort`, and add nodes: other members free no space while it waits."
                 .into(),
         ),
         Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),

@@ -423,7 +423,7 @@ pub const PULL_PATIENCE_MAX: u8 = 3;
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(600);
 /// The pause before a failed repair pull is retried.
 pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
-/// The pause before retrying a repair pull that failed because the disk was full.
+/// The pause before retrying a repair pull that lacked disk space.
 pub const FULL_DISK_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum time for which repair avoids fetching from a replica that has failed to answer.
 pub const SILENT_SOURCE_PAUSE_MAX: Duration = Duration::from_secs(4);

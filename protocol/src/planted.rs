@@ -159,6 +159,10 @@ pub enum Planted {
     SoleLossUnreported,
     /// Planted bug: a ring change moves a range whose only copy has a loss that no operator has accepted.
     SoleLossMoves,
+    /// Planted bug: a future replica fetches its keys although its disk is below the reserve.
+    MoveIgnoresReserve,
+    /// Planted bug: a ring change waits for a current replica whose disk refuses the writes that it has missed.
+    FullDiskBlocksMove,
     /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
     /// Planted bug: a shard lets a watch resume from a position that predates a restart, a data loss or a topology

@@ -303,7 +303,7 @@ impl ShardCore {
     /// The number of virtual nodes for which this shard still lacks data that it must hold after the ring change. A
     /// virtual node is counted once for each distinct replication factor among the keyspaces.
     pub fn incomplete(&self) -> usize {
-        self.state.repair.incomplete_groups()
+        self.state.repair.incomplete_groups(self.view(), self.state.durability.is_full())
     }
 
     /// The number of dropped keyspaces whose keys this shard has removed since its start.
@@ -420,6 +420,16 @@ impl ShardCore {
     /// is busy.
     pub fn set_load(&mut self, busy_percent: u8) {
         self.state.repair.set_load(busy_percent);
+    }
+
+    /// Sets whether the free disk space is below the reserve, at which a move pauses.
+    pub fn set_below_reserve(&mut self, is_below: bool) {
+        self.state.repair.set_below_reserve(is_below);
+    }
+
+    /// True if the ring change waits for disk space on this shard.
+    pub fn is_move_paused(&self) -> bool {
+        self.state.repair.is_move_paused(self.view())
     }
 
     /// Returns the bytes that repair has scanned and received since the last call. The caller charges them to the

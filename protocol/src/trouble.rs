@@ -55,6 +55,8 @@ numbered! {
         RewritePaused = 22,
         /// The node stores versions with timestamps far in the future. Other replicas refuse them, and so do writes.
         FutureVersions = 23,
+        /// The node does not fetch the keys that a ring change gives it, for lack of disk space.
+        MovePaused = 24,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -84,6 +86,7 @@ impl Trouble {
             Trouble::ClusterKeyApart => "cluster-key-apart",
             Trouble::RewritePaused => "rewrite-paused",
             Trouble::FutureVersions => "future-versions",
+            Trouble::MovePaused => "move-paused",
             Trouble::Unknown => "unknown",
         }
     }
@@ -111,6 +114,7 @@ impl Trouble {
             | Trouble::ScriptsStuck
             | Trouble::MergeBacklog
             | Trouble::RewritePaused
+            | Trouble::MovePaused
             | Trouble::CertificateExpired
             | Trouble::ClusterKeyApart => false,
         }

@@ -147,6 +147,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::StoreDown
         | Trouble::NoQuorum
         | Trouble::FutureVersions
+        | Trouble::MovePaused
         | Trouble::OutOfReach => true,
         Trouble::ClockApart
         | Trouble::ClockAhead

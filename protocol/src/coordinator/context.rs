@@ -338,6 +338,7 @@ impl CoreState {
             (Trouble::ClockApart, self.clock_skew.is_ours_off(now)),
             (Trouble::ClockAhead, self.clock.is_ahead(now)),
             (Trouble::FutureVersions, self.clock_skew.has_future_versions(now.instant)),
+            (Trouble::MovePaused, self.repair.is_move_paused(self.members.view())),
             (Trouble::Stopping, self.is_stopping),
             (Trouble::NonVoting, self.repair.is_non_voting() && has_registers()),
             (Trouble::NoQuorum, self.lacks_quorum(now)),

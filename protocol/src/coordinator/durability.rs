@@ -101,6 +101,10 @@ impl Durability {
         self.disk == DiskState::Failing
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.disk == DiskState::Full
+    }
+
     /// Checks that the disk accepts a record. A full disk still accepts tombstones.
     #[inline]
     pub(crate) fn check_append(&self, is_tombstone: bool) -> Result<(), Refusal> {

@@ -7,10 +7,16 @@
 //!
 //! A pull counts only if its source had no lost data when it answered. The pull must also have run in the current
 //! topology epoch, because only then has the source stopped accepting writes from older epochs.
+//!
+//! A current replica whose disk refuses puts cannot fetch the writes that it has missed, and would block the move that
+//! relieves it. It need not, if the group keeps at least as many replicas: each replica that leaves is then replaced by
+//! one that has every acknowledged write, so a write on a majority of the current replicas is on a majority of the next.
 
 use std::collections::BTreeSet;
 
+use super::disk_space::is_relieved;
 use super::state::RepairState;
+use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, VNode};
 use crate::view::ClusterView;
 
@@ -23,8 +29,8 @@ impl Incomplete {
         self.0.contains(&group)
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.0.len()
+    pub(super) fn groups(&self) -> impl Iterator<Item = ReplicaGroup> {
+        self.0.iter().copied()
     }
 }
 
@@ -33,6 +39,7 @@ impl RepairState {
     /// topology change, because only fetches made in the current topology epoch count.
     pub(super) fn begin_to_complete(&mut self, view: &ClusterView) {
         self.incomplete = Incomplete::default();
+        self.is_relieved = is_relieved(view);
         if view.next.is_some() {
             let changing: Vec<ReplicaGroup> =
                 self.scheduler.groups().filter(|group| view.is_to_change(*group)).collect();
@@ -55,6 +62,25 @@ impl RepairState {
                 self.incomplete.0.insert(group);
             }
         }
+    }
+
+    /// The number of replica groups that this shard must still pull before the next ring can take over. `is_full` is
+    /// true if its disk refuses puts.
+    pub(crate) fn incomplete_groups(&self, view: &ClusterView, is_full: bool) -> usize {
+        if !is_full || is_planted(Planted::FullDiskBlocksMove) {
+            return self.incomplete.0.len();
+        }
+        self.incomplete.groups().filter(|group| !self.may_stay_behind(view, *group)).count()
+    }
+
+    /// True if the next ring has every acknowledged write of `group` on a majority without a pull by this shard. After
+    /// the loss of a replica, a write may be on less than a majority of the remaining ones.
+    fn may_stay_behind(&self, view: &ClusterView, group: ReplicaGroup) -> bool {
+        let placement = view.placement(group);
+        view.is_present(group)
+            && !self.wounds.touch(group.vnode)
+            && placement.ring.count() == group.copies.ring
+            && placement.ring.count() <= placement.next.count()
     }
 
     fn is_complete(&self, view: &ClusterView, group: ReplicaGroup) -> bool {

@@ -147,11 +147,6 @@ impl RepairState {
         self.scheduler.cause()
     }
 
-    /// The number of replica groups that this shard must still pull before the next ring can take over.
-    pub(crate) fn incomplete_groups(&self) -> usize {
-        self.incomplete.count()
-    }
-
     pub(crate) fn keyspaces_removed(&self) -> u64 {
         self.dropped_keyspaces.removed
     }

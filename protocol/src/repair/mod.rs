@@ -21,6 +21,7 @@ mod change_scan;
 mod command;
 mod complete;
 mod digest_sums;
+mod disk_space;
 mod dropped_keyspaces;
 mod fingerprints;
 mod hints;

@@ -69,8 +69,11 @@ impl SourceState {
     }
 }
 
-/// Starts a repair pull, or postpones it if the replica to pull from is unreachable.
+/// Starts a repair pull, or postpones it if it waits for disk space or its source is unreachable.
 pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<'_>) {
+    if cx.state.repair.waits_for_space(cx.state.members.view(), task.group) {
+        return cx.state.repair.scheduler.postpone(task, cx.now.instant + FULL_DISK_PAUSE);
+    }
     let Some(source) = cx.state.members.reach().owner(task.source, task.group.vnode) else {
         let was_asked = cx.state.repair.scheduler.put_off(task);
         cx.state.stats.comparisons_missed += u64::from(was_asked);
@@ -113,6 +116,12 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         // keeps its computed hashes across retries, whereas incremental repair would start from scratch.
         pull.give_up_cursor(cx);
         return fail(ticket, operations, cx);
+    }
+    if cx.state.repair.waits_for_space(cx.state.members.view(), pull.task.group) {
+        cx.state.repair.scheduler.postpone(pull.task, cx.now.instant + FULL_DISK_PAUSE);
+        cx.state.repair.pulls -= 1;
+        operations.remove(ticket);
+        return;
     }
     if !pull.unmerged.is_empty() {
         return merging::merge_some(ticket, operations, cx);

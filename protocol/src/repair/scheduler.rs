@@ -361,6 +361,17 @@ impl RepairScheduler {
         })
     }
 
+    /// Queues a pull again for the time `until`, without counting it as failed.
+    pub(super) fn postpone(&mut self, task: PullTask, until: Instant) {
+        match self.place(task.group, task.source).filter(|_| task.urgency != Urgency::Hints) {
+            Some(place) => {
+                self.change(place, |pair| pair.is_running = false);
+                self.want(place, task.urgency, until);
+            }
+            None => self.hints_ended(task, false, until),
+        }
+    }
+
     /// Delays the queued repair pulls from the node `source` until the time `until`, because that node does not answer.
     pub(super) fn spare(&mut self, source: NodeId, until: Instant) {
         for (place, pair) in (0..).zip(&mut self.pairs) {

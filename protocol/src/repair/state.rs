@@ -48,6 +48,10 @@ pub(crate) struct RepairState {
     /// The store scans that this shard is running for its peers' repair requests.
     pub(super) peer_scans: Vec<PeerScan>,
     pub(super) rate_limiter: RepairRateLimiter,
+    /// True if the disk has less free space than work that grows the data must leave.
+    pub(super) is_below_reserve: bool,
+    /// True if the current step of a ring change is the way to more free space on this node.
+    pub(super) is_relieved: bool,
 }
 
 impl RepairState {
@@ -70,6 +74,8 @@ impl RepairState {
             pulls: 0,
             peer_scans: Vec::new(),
             rate_limiter: RepairRateLimiter::new(limits),
+            is_below_reserve: false,
+            is_relieved: false,
         };
         repair.scheduler.adopt(view, *shard, *shards, Instant(0));
         repair.resume(boot);

@@ -48,6 +48,8 @@ pub const SIZES_INTERVAL_THROTTLED: Duration = Duration::from_secs(1);
 /// The number of measurements at that interval after a change of compression, so that a rewrite which pauses at once is
 /// reported at once.
 pub const QUICK_MEASUREMENTS: u8 = 10;
+/// A paused move continues when the free space exceeds the reserve by one part in so many, so that it does not flap.
+pub const RESUME_MARGIN_PART: u64 = 32;
 /// Time between two checks whether a ring change is complete. Each check inspects all virtual nodes.
 pub const CONCLUDE_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Grace period after a topology change, in which a member that has not gossiped yet is assumed to be starting. No

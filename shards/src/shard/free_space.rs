@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use rondo_driver::DiskLook;
 use rondo_protocol::topology::MemberSpace;
 use rondo_storage::limits::{DISK_STALLED_AFTER, PAGE_BYTES};
 use rondo_storage::{DiskSpace, Room, use_direct_io};
@@ -91,6 +92,14 @@ impl Default for Started {
 }
 
 impl FreeSpace {
+    pub(crate) fn last_look(&self) -> DiskLook {
+        DiskLook {
+            room: self.room(),
+            reserve_bytes: self.reserve_bytes.load(Ordering::Relaxed),
+            looking_for: self.looking_for(),
+        }
+    }
+
     /// The free space as last observed.
     pub(crate) fn room(&self) -> Room {
         let kind = self.kind.load(Ordering::Acquire);

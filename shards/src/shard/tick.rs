@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rondo_driver::{DiskLook, ShardPhase};
+use rondo_driver::ShardPhase;
 use rondo_protocol::now::Instant;
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::wire::SyncState;
@@ -83,7 +83,7 @@ impl Reactor {
         self.clients.release_replies();
         self.counters.stalls += u64::from(self.ticks.is_late(now));
         self.obey(self.watch.ordered());
-        let look = DiskLook { room: self.space.room(), looking_for: self.space.looking_for() };
+        let look = self.space.last_look();
         self.maintenance.poll(&mut self.driver);
         self.clients.take_repeated(now).into_iter().for_each(|request| self.route(request));
         self.admit_gathered();

@@ -108,6 +108,10 @@ pub enum Mood {
     Well,
     /// Half of all writes, syncs and directory changes fail. Later syncs do not make the data of a failed sync durable.
     Failing,
+    /// The free space is below the reserve, and above the limit for puts.
+    Tight,
+    /// The free space is a little below the limit for puts. Allocations succeed.
+    NearlyFull,
     /// The disk is full and reports no free space.
     Full,
     /// The disk is full but reports free space; only allocations fail.
@@ -116,12 +120,15 @@ pub enum Mood {
 }
 
 impl Mood {
-    pub const ALL: [Mood; 5] = [Mood::Well, Mood::Failing, Mood::Full, Mood::FullUnseen, Mood::Hung];
+    pub const ALL: [Mood; 7] =
+        [Mood::Well, Mood::Failing, Mood::Tight, Mood::NearlyFull, Mood::Full, Mood::FullUnseen, Mood::Hung];
 
     fn word(self) -> &'static str {
         match self {
             Mood::Well => "well",
             Mood::Failing => "fails",
+            Mood::Tight => "tight",
+            Mood::NearlyFull => "nearly-full",
             Mood::Full => "full",
             Mood::FullUnseen => "full-unseen",
             Mood::Hung => "hangs",

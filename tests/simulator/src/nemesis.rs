@@ -46,6 +46,9 @@ pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
         at = at + random.time(MILLI, gap);
         script.push(Step { at, fault: Fault::Pull { node: Seat(random.index(profile.shards.len())) } });
     }
+    if profile.steps.has(&[FaultKind::FullDisk]) {
+        draw_shortages(profile, random, &mut script);
+    }
     script.sort_by_key(|step| step.at);
     script.retain(|step| step.at < end);
     script
@@ -198,6 +201,23 @@ fn draw_compression(random: &mut Random, end: Instant, script: &mut Vec<Step>) {
         while at < end {
             script.push(Step { at, fault: Fault::Compress { keyspace: keyspace.to_owned(), is_on } });
             (at, is_on) = (at + random.time(MILLI * 300, MILLI * 6000), random.happens(Permille(700)));
+        }
+    }
+}
+
+/// Lets disks run short of space during the steps of `script` that move or grow data.
+fn draw_shortages(profile: &Profile, random: &mut Random, script: &mut Vec<Step>) {
+    let grows_data = |step: &&Step| {
+        matches!(step.fault, Fault::Rebalance | Fault::Leave { .. } | Fault::Replace { .. } | Fault::SetRack { .. })
+            || matches!(step.fault, Fault::Replicas { .. } | Fault::Compress { is_on: false, .. })
+    };
+    for start in script.iter().filter(grows_data).map(|step| step.at).collect::<Vec<_>>() {
+        if random.happens(Permille(500)) {
+            let (node, at) = (Seat(random.index(profile.shards.len())), start + random.time(MILLI, MILLI * 200));
+            let mood = *random.pick(&[Mood::Tight, Mood::Tight, Mood::NearlyFull]);
+            script.push(Step { at, fault: Fault::Disk { node, mood } });
+            let at = at + random.time(MILLI * 100, MILLI * 4000);
+            script.push(Step { at, fault: Fault::Disk { node, mood: Mood::Well } });
         }
     }
 }

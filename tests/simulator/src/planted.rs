@@ -37,7 +37,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 123] = [
+    pub const ALL: [Bug; 125] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -56,6 +56,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::BusyWhileMemberIsDown),
         Bug::Protocol(ProtocolBug::SoleLossUnreported),
         Bug::Protocol(ProtocolBug::SoleLossMoves),
+        Bug::Protocol(ProtocolBug::MoveIgnoresReserve),
+        Bug::Protocol(ProtocolBug::FullDiskBlocksMove),
         Bug::Protocol(ProtocolBug::HintsGoEarly),
         Bug::Protocol(ProtocolBug::PulledBeforeSync),
         Bug::Protocol(ProtocolBug::FilledBeforeStored),

@@ -14,6 +14,7 @@
 //! context of its client's last reply for the key; `sloppy` allows fallback nodes. Register requests look like
 //! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`. [`WatchStep`] has the steps of watchers.
 //! The step `status` checks the verdict of `rondo status`; leave it a few seconds before the next step.
+//! `paused n4` checks that the node reports a paused move and has fetched nothing; `moved`, that no move is under way.
 //!
 //! The expectation after the arrow is checked at the end: `done`, `refused`, `unknown`, `nothing` (not found), or the
 //! names of the values found. Then all faults are healed and all checkers run, as after any run.
@@ -51,6 +52,8 @@ enum Step {
     Register(RegisterAsk),
     Watch(WatchStep),
     CheckStatus,
+    CheckPaused { line: usize, node: Seat },
+    CheckMoved { line: usize },
 }
 
 /// A scenario step that reads a register or adds to it.
@@ -115,6 +118,11 @@ impl Scenario {
                 Step::Fault(fault) => world.plan_fault(*at, fault.clone()),
                 Step::Watch(step) => world.perform_watch_step(step),
                 Step::CheckStatus => status::check_now(world)?,
+                Step::CheckPaused { line, node } => check_paused(world, *line, *node)?,
+                Step::CheckMoved { line } if world.cluster.latest_view().next.is_some() => {
+                    return Err(broken(*line, "keys are still moving"));
+                }
+                Step::CheckMoved { .. } => {}
                 Step::Ask(ask) => ask.send(world),
                 Step::Register(ask) => {
                     let change = ask.more.map(|more| (Condition::Always, Action::Add(more)));
@@ -182,11 +190,21 @@ impl Scenario {
             Some(client) => Step::Ask(Ask::parse(line, client, &words[1..])?),
             None if matches!(words.first(), Some(&("watchers" | "feeds"))) => Step::Watch(WatchStep::parse(words)?),
             None if words == ["status"] => Step::CheckStatus,
+            None if words == ["moved"] => Step::CheckMoved { line },
+            None if matches!(words, ["paused", _]) => Step::CheckPaused { line, node: fault::seat(words[1])? },
             None => Step::Fault(Fault::parse(words)?),
         };
         self.steps.push((at, step));
         Ok(())
     }
+}
+
+fn check_paused(world: &World, line: usize, node: Seat) -> Result<(), Violation> {
+    let cores = || world.nodes[node.0].shards().iter().map(|shard| shard.core());
+    if cores().any(|core| 0 < core.stats().repair_objects) {
+        return Err(broken(line, "the node has fetched objects"));
+    }
+    if cores().any(|core| !core.is_move_paused()) { Err(broken(line, "the move is not paused")) } else { Ok(()) }
 }
 
 impl RegisterAsk {

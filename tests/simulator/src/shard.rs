@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use rondo_driver::clients::Clients;
-use rondo_driver::{DiskLook, LogDone, LogHousekeeper, LogTask, LogWriter, Outputs, ShardLog, ShardParts};
+use rondo_driver::{LogDone, LogHousekeeper, LogTask, LogWriter, Outputs, ShardLog, ShardParts};
 use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::LinkAction;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
@@ -175,7 +175,7 @@ impl SimShard {
 
     /// Runs a timer tick, which also reports the free disk space to the driver.
     pub fn tick(&mut self, now: Now, output: &mut Output) {
-        let look = DiskLook { room: self.disk.room(), looking_for: None };
+        let look = self.disk.look();
         self.clients.release_replies();
         self.outbox.delay.expire();
         self.turn(now, output, |driver, now, out| driver.tick(now, look, out));

@@ -131,6 +131,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
         | Trouble::RewritePaused
+        | Trouble::MovePaused
         | Trouble::FutureVersions
         | Trouble::NoQuorum
         | Trouble::DiskSlow

@@ -10,11 +10,15 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, StorageError, Takes};
 
+use crate::limits::RESUME_MARGIN_PART;
+
 /// The result of checking the shard's file system. The check may block, so a separate thread performs it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskLook {
     /// The free space of the file system.
     pub room: Room,
+    /// The bytes that work which grows the data must leave free.
+    pub reserve_bytes: u64,
     /// How long the current file system check has been running, if there is one. This reveals a hung disk even if
     /// nothing is being written.
     pub looking_for: Option<Duration>,
@@ -25,6 +29,9 @@ pub struct DiskLook {
 pub(crate) struct DiskMonitor {
     health: DiskHealth,
     room: Room,
+    is_below_reserve: bool,
+    /// True if the last log line on the subject has said that the move is paused.
+    is_move_paused: bool,
 }
 
 /// The changes that [`DiskMonitor::assess`] has found.
@@ -39,7 +46,22 @@ impl DiskMonitor {
     /// Records the result of a file system check, such as the free space.
     pub(crate) fn take_look(&mut self, now: Now, look: DiskLook) {
         self.room = look.room;
+        self.is_below_reserve = is_below_reserve(look, self.is_below_reserve);
         self.health.probing(look.looking_for.map(|age| since_start(now).saturating_sub(age)));
+    }
+
+    pub(crate) fn is_below_reserve(&self) -> bool {
+        self.is_below_reserve
+    }
+
+    /// Logs the start and the end of a move's pause.
+    pub(crate) fn log_move_pause(&mut self, shard: ShardIndex, is_paused: bool) {
+        let (shard, free_mib) = (shard.0, self.room.free_bytes() >> 20);
+        match (core::mem::replace(&mut self.is_move_paused, is_paused), is_paused) {
+            (false, true) => tracing::warn!(shard, free_mib, "the move of keys is paused for lack of disk space"),
+            (true, false) => tracing::info!(shard, free_mib, "the move of keys has stopped waiting for disk space"),
+            (false, false) | (true, true) => {}
+        }
     }
 
     /// Reassesses the disk's condition. `reading_since` is when the reads in progress last made progress.
@@ -131,6 +153,15 @@ impl DiskMonitor {
 
     pub(crate) fn refilled(&mut self, now: Now, has_reserve: bool) {
         self.health.refilled(has_reserve, since_start(now));
+    }
+}
+
+fn is_below_reserve(look: DiskLook, was_below: bool) -> bool {
+    let margin = if was_below { look.reserve_bytes / RESUME_MARGIN_PART } else { 0 };
+    match look.room {
+        Room::Unknown | Room::Gone => false,
+        Room::Enough { free_bytes } => free_bytes < look.reserve_bytes + margin,
+        Room::Little { .. } | Room::NoInodes { .. } => true,
     }
 }
 

@@ -33,6 +33,8 @@ impl Shard {
     pub fn tick(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
         self.floor.begin(now, self.core.latest_time());
         self.disk.take_look(now, look);
+        self.core.set_below_reserve(self.disk.is_below_reserve());
+        self.disk.log_move_pause(self.index, self.core.is_move_paused());
         self.look_at_disk(now, out);
         self.wake(now, out);
         self.core.announce_stop(now, &mut self.effects);

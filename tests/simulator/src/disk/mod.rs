@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
+use rondo_driver::DiskLook;
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{Disk, DiskFile, Room};
 
@@ -80,6 +81,8 @@ enum Want {
 
 /// The share of writes and syncs that fail on a failing disk.
 const FAILING: Permille = Permille(500);
+/// The free bytes below which puts are refused: the default of a real node.
+const PUTS_LIMIT_BYTES: u64 = 256 << 20;
 
 impl SimDisk {
     /// An empty disk.
@@ -143,11 +146,14 @@ impl SimDisk {
     }
 
     /// The free space that the disk reports.
-    pub fn room(&self) -> Room {
-        match self.state.borrow().mood {
+    pub fn look(&self) -> DiskLook {
+        let room = match self.state.borrow().mood {
+            Mood::Tight => Room::Enough { free_bytes: PUTS_LIMIT_BYTES * 3 / 2 },
+            Mood::NearlyFull => Room::Little { free_bytes: PUTS_LIMIT_BYTES * 3 / 4 },
             Mood::Full => Room::Little { free_bytes: 0 },
             Mood::Well | Mood::Failing | Mood::FullUnseen | Mood::Hung => Room::Enough { free_bytes: 1 << 40 },
-        }
+        };
+        DiskLook { room, reserve_bytes: 2 * PUTS_LIMIT_BYTES, looking_for: None }
     }
 
     pub fn is_hung(&self) -> bool {
@@ -236,7 +242,8 @@ impl State {
                 self.trouble.refused += 1;
                 Err(io::ErrorKind::StorageFull.into())
             }
-            (Mood::Well | Mood::Failing | Mood::Full | Mood::FullUnseen | Mood::Hung, _) => Ok(()),
+            (Mood::Well | Mood::Tight | Mood::NearlyFull, _)
+            | (Mood::Failing | Mood::Full | Mood::FullUnseen | Mood::Hung, _) => Ok(()),
         }
     }
 }

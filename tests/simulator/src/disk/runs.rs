@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rondo_storage::{Disk, DiskFile};
+use rondo_storage::{Disk, DiskFile, DiskSpace};
 
 use super::contents::{Contents, CrashDamage, FileId};
 use crate::profile::DiskMix;
@@ -29,6 +29,8 @@ struct State {
     changes_left: Option<usize>,
     /// Set while the disk fails intermittently.
     failing: Option<Random>,
+    /// True while the free space is below the reserve.
+    is_tight: bool,
     /// The number of attempted changes.
     version: u64,
 }
@@ -71,6 +73,11 @@ impl RunDirectory {
         self.state().failing = failing;
     }
 
+    /// Makes the directory report less free space than the reserve, which pauses decompression.
+    pub fn set_tight(&self, is_tight: bool) {
+        self.state().is_tight = is_tight;
+    }
+
     /// All changes after the next `changes` fail, until [`RunDirectory::crash`].
     pub fn cut_power_after(&self, changes: usize) {
         self.state().changes_left = Some(changes);
@@ -99,6 +106,10 @@ impl Disk for RunDirectory {
 
     fn buffer(&self, bytes: usize) -> Vec<u8> {
         vec![0xA5; bytes]
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        self.state().is_tight.then_some(DiskSpace { free_bytes: 384 << 20, total_bytes: 16 << 30 })
     }
 
     async fn create(&self, path: &str) -> io::Result<RunFile> {

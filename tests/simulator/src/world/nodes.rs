@@ -113,7 +113,7 @@ impl World {
             }
             Fault::Rot { node } => self.rot(*node),
             Fault::Stop { nodes } => nodes.iter().for_each(|seat| self.stop(*seat)),
-            Fault::Start { nodes } => nodes.iter().for_each(|seat| self.start(*seat)),
+            Fault::Start { nodes } => nodes.iter().for_each(|seat| self.start_once_stopped(*seat)),
             Fault::Move { nodes } => self.move_away(nodes),
             Fault::SlowDisk { node, times } => {
                 self.nodes[node.0].disks.iter().for_each(|disk| disk.set_speed(*times));
@@ -170,6 +170,7 @@ impl World {
         node.disks.iter().for_each(|disk| disk.set_mood(mood));
         for sorted in &node.sorted {
             sorted.directory().set_failing((mood == Mood::Failing).then(|| self.random.fork()));
+            sorted.directory().set_tight(matches!(mood, Mood::Tight | Mood::NearlyFull));
         }
         let now = self.now();
         for of in self.lives(seat) {
@@ -177,6 +178,16 @@ impl World {
             // A real node checks its free space once a second.
             let time = self.random.time(Duration::ZERO, Duration::from_secs(1));
             self.tick_at(of, now + time);
+        }
+    }
+
+    /// Like [`World::start`], but waits for a clean shutdown that is under way, as a service manager does.
+    fn start_once_stopped(&mut self, seat: Seat) {
+        match self.nodes[seat.0].state {
+            NodeState::Serving { stopping: true, .. } => {
+                self.plan_fault(self.now() + DRAIN_LOOK * 4, Fault::Start { nodes: vec![seat] });
+            }
+            NodeState::Serving { .. } | NodeState::Recovering { .. } | NodeState::Down => self.start(seat),
         }
     }
 
@@ -206,6 +217,7 @@ impl World {
         }
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
         node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
+        node.sorted.iter().for_each(|sorted| sorted.directory().set_tight(false));
         let actor = node.begin_life(instant);
         let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains(&seat);
         let recover = |shard: u16| {
@@ -374,6 +386,10 @@ impl World {
         if !core::mem::replace(stopping, true) {
             let life = node.life;
             self.order(seat, Driver::drain);
+            // A real shard learns of the stop in a tick, which also tells its peers.
+            for of in self.lives(seat) {
+                self.tick_at(of, self.now());
+            }
             self.schedule.after(DRAIN_LOOK, Occurrence::Drained(seat, life));
         }
     }
