@@ -426,6 +426,16 @@ pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
 /// The size limit of one batch of keys in a restore, in bytes of values. The last key added may exceed it. Together
 /// with `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
+/// The longest time between two checks of the members' free space during a restore.
+pub(crate) const RESTORE_SPACE_INTERVAL: Duration = Duration::from_secs(5);
+/// The time within which a write shows in the free space that a member reports.
+pub(crate) const RESTORE_SPACE_LAG: Duration = Duration::from_millis(1200);
+/// The bytes of a backup that a restore reads at most to estimate the size of its keyspaces.
+pub(crate) const RESTORE_SAMPLE_BYTES: u64 = 64 << 20;
+/// The disk space that a value takes in addition to its own bytes and its key: version, record header and index.
+pub(crate) const RESTORE_VALUE_OVERHEAD_BYTES: u64 = 64;
+/// The limit for puts that a restore assumes for a data directory: the default of `disk-free-min-mib`.
+pub(crate) const RESTORE_FREE_MIN_BYTES: u64 = 256 << 20;
 /// The number of groups of keys that a restore writes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
 /// A restore treats two expiry times as equal if they differ by at most this much. The tolerance covers the clock skew

@@ -16,6 +16,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use rondo_protocol::topology::{Availability, Goal, Member, Topology, TopologyChange, Undecided};
+use rondo_protocol::trouble::Trouble;
 use rondo_shards::{Node, NodeStatus, PeerStatus};
 use serde_json::json;
 
@@ -32,6 +33,7 @@ use crate::admin_api::cluster::{
 use crate::admin_api::keyspaces::{
     ALTER_KEYSPACE, CREATE_KEYSPACE, CreatedKeyspace, DROP_KEYSPACE, DroppedKeyspace, KeyspaceOrder,
 };
+use crate::admin_api::space::SPACE;
 use crate::config::keyspaces::policy_word;
 use crate::insight::{Insight, trend};
 use crate::jobs::calls::{CallKind, ask_from};
@@ -51,6 +53,26 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
     let tell =
         |node: &Node| node.topology().map(|topology| CLUSTER.respond(&cluster_report(&topology, &node.status())));
     admin.ask_shards(move |node| tell(node).ok_or_else(silent)).await
+}
+
+/// Handles `GET /cluster/space`.
+pub(super) async fn show_space(State(admin): State<Admin>) -> Response {
+    let answer = |insight: &Insight, node: &Node| -> Result<Response, Refusal> {
+        let topology = node.topology().ok_or_else(silent)?;
+        Ok(SPACE.respond(&ClusterSpace::ask(insight, node, &topology).report()?))
+    };
+    admin.ask_insight(answer).await
+}
+
+/// Fails if the move that `change` starts does not fit on the disks.
+pub(super) fn check_space(
+    insight: &Insight,
+    node: &Node,
+    topology: &Topology,
+    change: &TopologyChange,
+) -> Result<(), Refusal> {
+    let goal = topology.amended(change).map_err(conflict)?.goal();
+    check_fits(&ClusterSpace::ask(insight, node, topology).for_move(&goal, None)?)
 }
 
 /// Handles `POST /admin/cluster`: plans or executes a cluster-wide command.
@@ -283,6 +305,8 @@ fn cluster_report(topology: &Topology, status: &NodeStatus) -> ClusterReport {
         let id = member.id();
         let share = shares.iter().find(|share| share.node == id);
         let peer = status.peers.iter().find(|peer| peer.node == id);
+        let troubles =
+            if id == status.node { Some(status.troubles) } else { peer.and_then(|peer| peer.said?.troubles) };
         ClusterMember {
             name: member.name.clone(),
             rack: member.rack.clone(),
@@ -295,6 +319,7 @@ fn cluster_report(topology: &Topology, status: &NodeStatus) -> ClusterReport {
             owned_vnodes: share.map_or(0, |share| share.owned),
             kept_vnodes: share.map_or(0, |share| share.held),
             has_what_it_needs: topology.next.is_some().then(|| status.complete.contains(&id)),
+            waits_for_space: troubles.is_some_and(|troubles| troubles.contains(Trouble::MovePaused)),
         }
     });
     ClusterReport {

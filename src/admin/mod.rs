@@ -55,6 +55,7 @@ use crate::admin_api::log_levels::LOG_LEVELS;
 use crate::admin_api::overview::OVERVIEW;
 use crate::admin_api::quotas::{LIMIT_KEYSPACE, LIMIT_USER, QUOTAS};
 use crate::admin_api::ring::RING;
+use crate::admin_api::space::SPACE;
 use crate::admin_api::status::STATUS;
 use crate::admin_api::users::{CA, USERS};
 use crate::api::RestTotals;
@@ -156,6 +157,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         (CLUSTER_HOT_KEYS.path, get(insight::hot_keys)),
         (BIG_KEYS.path, get(insight::big_keys::<false>).post(insight::big_keys::<true>)),
         (LOAD.path, get(insight::load)),
+        (SPACE.path, get(cluster::show_space)),
         (COMMANDS.path, get(insight::commands)),
         (RELOAD.path, post(insight::reload)),
         (QUOTAS.path, get(quotas::list)),

@@ -13,7 +13,7 @@ use rondo_protocol::topology::{ClusterSettings, TopologyChange};
 use rondo_protocol::view::Keyspace;
 use rondo_shards::{Node, is_authority};
 
-use super::cluster::decide;
+use super::cluster::{check_space, decide};
 use super::compression::CompressionChange;
 use super::context::Admin;
 use super::order::Order;
@@ -21,13 +21,14 @@ use super::quotas::set_quota;
 use super::refusals::{Refusal, conflict, refusal, silent};
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::config::keyspaces::is_keyspace_name;
+use crate::insight::Insight;
 
 /// Handles `POST /admin/restore`: applies one part of a backup's cluster settings.
 pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<RestoreOrder>) -> Response {
-    admin.ask_shards(move |node| obey(node, &order).map(|restored| RESTORE.respond(&restored))).await
+    admin.ask_insight(move |insight, node| obey(insight, node, &order).map(|restored| RESTORE.respond(&restored))).await
 }
 
-fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> {
+fn obey(insight: &Insight, node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> {
     let settings = STANDARD.decode(&order.settings).ok().and_then(|bytes| ClusterSettings::decode(bytes.into()).ok());
     let settings = settings.filter(|settings| settings.access.authorities.iter().all(is_authority));
     let settings = settings
@@ -36,7 +37,7 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> 
     for keyspace in settings.keyspaces {
         let name = keyspace.name.clone();
         let is_compressed = settings.compressed.contains(&name);
-        keyspaces.extend(restore_keyspace(node, keyspace, is_compressed, order.replaces)?.then_some(name));
+        keyspaces.extend(restore_keyspace(insight, node, keyspace, is_compressed, order)?.then_some(name));
     }
     let topology = node.topology().ok_or_else(silent)?;
     let known = topology.access.clone();
@@ -61,21 +62,31 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<RestoredSettings, Refusal> 
 /// Restores the settings of one keyspace. Returns true if the keyspace was created or altered. An existing keyspace
 /// with a different conflict policy is left unchanged. The restore checks separately whether the backup's keys are
 /// compatible with that policy.
-fn restore_keyspace(node: &Node, wanted: Keyspace, is_compressed: bool, replaces: bool) -> Result<bool, Refusal> {
+fn restore_keyspace(
+    insight: &Insight,
+    node: &Node,
+    wanted: Keyspace,
+    is_compressed: bool,
+    order: &RestoreOrder,
+) -> Result<bool, Refusal> {
     if !is_keyspace_name(&wanted.name) {
         let why = format!("{:?} is not a valid keyspace name; use the characters a-z 0-9 _ -", wanted.name);
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     let topology = node.topology().ok_or_else(silent)?;
     let known = topology.keyspace(&wanted.name);
-    if known.as_ref().is_some_and(|known| !replaces || known.policy != wanted.policy) {
+    if known.as_ref().is_some_and(|known| !order.replaces || known.policy != wanted.policy) {
         return Ok(false);
     }
     let compression = CompressionChange::checked(node, &topology, &wanted.name, is_compressed)?;
+    let adds_copies = known.as_ref().is_some_and(|known| known.replicas < wanted.replicas);
     let change = match known {
         None => Some(TopologyChange::CreateKeyspace(wanted)),
         Some(known) => (known != wanted).then_some(TopologyChange::AlterKeyspace { known, wanted }),
     };
+    if let Some(change) = change.as_ref().filter(|_| adds_copies && !order.even_if_full) {
+        check_space(insight, node, &topology, change)?;
+    }
     let altered = change.map(|change| decide(node, change)).transpose()?;
     Ok(compression.map(|change| change.commit(node)).transpose()?.or(altered).is_some())
 }

@@ -74,6 +74,9 @@ pub(crate) struct RestoreOrder {
     /// anonymous access if the backup has it disabled.
     #[serde(default)]
     pub(crate) is_last: bool,
+    /// Raises a replication factor even if the copies do not fit. Nodes up to 0.3.0 refuse the field.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) even_if_full: bool,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -157,6 +157,9 @@ pub(crate) struct ClusterMember {
     pub(crate) kept_vnodes: usize,
     #[serde(deserialize_with = "nullable")]
     pub(crate) has_what_it_needs: Option<bool>,
+    /// Nodes up to 0.3.0 omit it.
+    #[serde(default)]
+    pub(crate) waits_for_space: bool,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -209,7 +212,7 @@ pub(crate) struct MovePlan {
 /// The verdict of [`PlannedSpace`] for which a change is refused.
 pub(crate) const LACKS_SPACE: &str = "lacks";
 pub(crate) const SPACE_REMEDY: &str = "Add a node (`rondo cluster replace` gives it the keys of a lost one), enlarge \
-    the disks or delete data first. With --even-if-full the change starts anyway, and puts may be refused.";
+    the disks or delete data first. With --even-if-full the change starts anyway, and pauses at the reserve.";
 
 /// The disk space that a change takes on one member.
 #[derive(Serialize, Deserialize, Clone, Debug)]

@@ -29,6 +29,7 @@ pub(crate) mod overview;
 pub(crate) mod quotas;
 pub(crate) mod ring;
 mod route;
+pub(crate) mod space;
 pub(crate) mod status;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -52,6 +52,7 @@ fn checks() -> Vec<Check> {
         check("GET /cluster/bigkeys", insight::BIG_KEYS, nothing),
         check("POST /cluster/bigkeys", insight::FIND_BIG_KEYS, nothing),
         check("GET /cluster/load", insight::LOAD, nothing),
+        check("GET /cluster/space", super::space::SPACE, nothing),
         check("GET /cluster/commands", insight::COMMANDS, nothing),
         check("POST /cluster/reload", insight::RELOAD, nothing),
         check("GET /admin/quotas", quotas::QUOTAS, nothing),

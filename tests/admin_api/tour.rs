@@ -46,7 +46,7 @@ impl Tour {
         tour.get_until("/overview", |overview| overview["history"]["reads"] != json!([]));
         tour.get_until("/status", |status| status["peers"][0]["said"].is_object());
         let others = "/ring /key?key=key /keys /values?key=key /hotkeys /admin/backup/schedule /admin/cluster \
-                      /admin/damage /admin/log-levels";
+                      /admin/damage /admin/log-levels /cluster/space";
         for target in others.split(' ') {
             tour.get_if_known(target);
         }

@@ -5,6 +5,7 @@
 
 mod full;
 mod moves;
+mod restores;
 mod unusual;
 mod volume;
 

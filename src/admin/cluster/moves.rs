@@ -131,7 +131,7 @@ fn shares(topology: &Topology, goal: &Goal) -> Result<Vec<RingShare>, Refusal> {
     Ok(ring.shares(copies.into()))
 }
 
-fn last_ring(topology: &Topology, goal: &Goal) -> Result<(Ring, Vec<Keyspace>), Refusal> {
+pub(super) fn last_ring(topology: &Topology, goal: &Goal) -> Result<(Ring, Vec<Keyspace>), Refusal> {
     let mut then = topology.clone();
     then.next = None;
     then.owners = goal.steps.last().cloned().unwrap_or_default();

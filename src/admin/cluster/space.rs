@@ -8,9 +8,11 @@ use indicatif::HumanBytes;
 use rondo_protocol::topology::{Goal, Member, MemberDisk, SpaceNeed, SpaceVerdict, Topology};
 use rondo_shards::Node;
 
+use super::moves::last_ring;
 use crate::admin::refusals::{Refusal, conflict};
 use crate::admin_api::cluster::{LACKS_SPACE, PlannedSpace, SPACE_REMEDY};
 use crate::admin_api::insight::Unanswered;
+use crate::admin_api::space::{HeldKeyspace, ReportedDisk, SpaceReport};
 use crate::insight::Insight;
 use crate::insight::space::{SpaceAnswer, of_all};
 
@@ -28,6 +30,36 @@ impl<'a> ClusterSpace<'a> {
     pub(super) fn ask(insight: &Insight, node: &Node, topology: &'a Topology) -> ClusterSpace<'a> {
         let (answers, unanswered) = of_all(insight, node);
         ClusterSpace { topology, answers, unanswered }
+    }
+
+    /// Lists the members' figures, with their shares of the ring in which the current move ends.
+    pub(super) fn report(&self) -> Result<SpaceReport, Refusal> {
+        let (ring, keyspaces) = last_ring(self.topology, &self.topology.goal())?;
+        let mut shares = BTreeMap::new();
+        for keyspace in &keyspaces {
+            shares.entry(keyspace.replicas).or_insert_with(|| ring.shares(keyspace.replicas.into()));
+        }
+        let disk = |member: &Member| {
+            let answer = self.answers.get(&member.name);
+            let held = keyspaces.iter().filter_map(|keyspace| {
+                let share = shares[&keyspace.replicas].iter().find(|share| share.node == member.id())?;
+                let stored = answer.and_then(|answer| answer.stored_bytes.as_ref()?.get(&keyspace.name));
+                (0 < share.held).then(|| HeldKeyspace {
+                    name: keyspace.name.clone(),
+                    share: share.held as f64 / ring.bits().count() as f64,
+                    stored_bytes: stored.copied().unwrap_or(0),
+                    is_compressed: self.topology.is_compressed(&keyspace.name),
+                })
+            });
+            let space = answer.and_then(SpaceAnswer::space);
+            ReportedDisk {
+                name: member.name.clone(),
+                free_bytes: space.map(|space| space.free_bytes),
+                reserve_bytes: space.map(|space| space.reserve_bytes),
+                keyspaces: held.collect(),
+            }
+        };
+        Ok(SpaceReport { members: self.topology.members.iter().map(disk).collect() })
     }
 
     /// Describes the need of each member that receives keys on the way to `goal`. `expanded` is a keyspace whose

@@ -213,6 +213,15 @@ fn print_status(out: &mut dyn Write, cluster: &ClusterReport) -> io::Result<()> 
         1 if waiting.is_empty() => writeln!(out, "Keys have moved; the ring is about to change.")?,
         steps => writeln!(out, "Keys are moving; steps left: {steps}. Still receiving data: {}.", waiting.join(", "))?,
     }
+    let paused = names_where(|member| member.waits_for_space);
+    if !paused.is_empty() {
+        writeln!(
+            out,
+            "The move is paused for lack of disk space on {}. It continues when there is space; `rondo cluster abort` \
+             cancels it.",
+            paused.join(", ")
+        )?;
+    }
     let heading = ["name", "rack", "weight", "standing", "owned vnodes", "kept vnodes", "is keeper", "peer address"];
     let table = Table::of(heading, &cluster.members, |member| {
         let ClusterMember { name, rack, weight, standing, owned_vnodes, kept_vnodes, .. } = member;

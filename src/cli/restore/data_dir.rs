@@ -15,6 +15,7 @@ use serde_json::json;
 use super::RestoreArguments;
 use super::fit::creation;
 use super::lost::{lost_json, print_losses};
+use super::space::check_directory;
 use super::staging::Staging;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::config::keyspaces::DEFAULT_KEYSPACE;
@@ -35,7 +36,7 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
         return Err(Failure::new(Exit::BadInput, text));
     }
     let staging = Staging::begin(data)?;
-    match build(chain, wanted, &staging.path(), keyring) {
+    match check_directory(chain, data, wanted).and_then(|()| build(chain, wanted, &staging.path(), keyring)) {
         Ok((incarnation, lost)) => {
             staging.finish()?;
             report(chain, data, wanted.target.json, incarnation, &lost)

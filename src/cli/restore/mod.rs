@@ -12,6 +12,7 @@ mod selection;
 mod settings;
 mod slice;
 mod source;
+mod space;
 mod staging;
 mod tally;
 
@@ -89,6 +90,9 @@ pub(crate) struct RestoreArguments {
     /// If a keyspace cannot store a key unchanged, restore as much as it allows, for example with a shorter TTL
     #[arg(long)]
     fit: bool,
+    /// Start even if the data does not fit on the disks
+    #[arg(long)]
+    even_if_full: bool,
     /// Also restore the keyspace settings, the users with their rights, and the certificate authority
     #[arg(long, conflicts_with = "keyspace")]
     cluster: bool,
@@ -103,8 +107,8 @@ pub(crate) struct RestoreArguments {
     /// Restore only slice I of N equal slices of the keys, so that N machines can share a restore
     #[arg(long, value_name = "I/N", conflicts_with = "to_data")]
     slice: Option<Slice>,
-    /// The admin port or socket, for creating keyspaces and users [env: RONDO_ADMIN] [default: that of the node at
-    /// --addr]
+    /// The admin port or socket, for keyspaces, users and the free disk space [env: RONDO_ADMIN] [default: that of the
+    /// node at --addr]
     #[arg(long, value_name = "ADDR", value_parser = parse_address)]
     admin_port: Option<AdminAddress>,
     /// Build this data directory instead of writing to a running cluster
@@ -153,7 +157,7 @@ pub(crate) fn restore(arguments: &RestoreArguments) -> Outcome {
 fn restore_cluster(source: &RestoreSource, arguments: &RestoreArguments) -> Outcome {
     let settings = Settings::of(&source.chains);
     let destination = Destination::examine(arguments.find_admin()?, &settings)?;
-    destination.restore_keyspaces(&settings)?;
+    destination.restore_keyspaces(&settings, arguments.even_if_full)?;
     let exit = put::restore(destination.connect(&arguments.target)?, source, &Selection::All, arguments)?;
     if exit == Exit::Unknown {
         eprint_line(
@@ -175,7 +179,7 @@ fn restore_keys(source: &RestoreSource, selection: &Selection<'_>, arguments: &R
     let keyspace = Keyspace { name: new_name.to_owned(), ..saved.clone() };
     let client = arguments.target.connect()?;
     if client.routing().keyspaces().iter().all(|known| known.name != new_name) {
-        restore_keyspace(&arguments.find_admin()?, keyspace, settings.is_compressed(name), false)?;
+        restore_keyspace(&arguments.find_admin()?, keyspace, settings.is_compressed(name), false, false)?;
     }
     put::restore(client, source, selection, arguments)
 }

@@ -26,6 +26,7 @@ use super::merged::{Merged, Restored, now};
 use super::selection::Selection;
 use super::slice::Slice;
 use super::source::RestoreSource;
+use super::space::{SpaceGuard, disk_bytes};
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
 use crate::cli::transfer::bulk::{Round, write_all};
@@ -49,13 +50,14 @@ pub(super) fn restore(
     let keyspaces: Keyspaces = routing.keyspaces().iter().map(named).collect();
     let slice = arguments.slice.unwrap_or(Slice::WHOLE);
     check(&keyspaces, chains, selection, slice, fit)?;
+    let space = SpaceGuard::begin(chains, selection, arguments)?;
     let mut coverage = judge(chains.iter().map(Chain::newest));
     coverage.gaps.retain(|gap| selection.destination(&gap.keyspace).is_some());
     coverage.lines().iter().for_each(|line| eprint_line(format!("rondo: {line}")));
     let merged = Merged::open(chains, selection, slice)?;
     let bar = bar_of(merged.records, "{bar:40} {pos}/{len} records {per_sec} {eta} left");
     let groups = Mutex::new(Groups::new(merged, bar.clone()));
-    let worker = Worker { client, keyspaces, groups, existing, timeout: target.timeout };
+    let worker = Worker { client, keyspaces, groups, space, existing, timeout: target.timeout };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..RESTORE_GROUPS_AT_ONCE).map(|_| scope.spawn(|| worker.work())).collect();
         let panicked =
@@ -71,6 +73,7 @@ struct Worker {
     client: Client,
     keyspaces: Keyspaces,
     groups: Mutex<Groups>,
+    space: Option<SpaceGuard>,
     existing: Existing,
     timeout: Duration,
 }
@@ -154,6 +157,7 @@ impl Worker {
     }
 
     fn restore(&self, keys: Vec<Restored>) -> Result<Tally, Failure> {
+        self.space.iter().try_for_each(|space| space.admit(keys.iter().map(disk_bytes).sum()))?;
         let name = keys[0].key.keyspace();
         let Some(keyspace) = self.keyspaces.get(name) else {
             // The keyspace was dropped before the backup, so count its keys as deleted. If a backup manifest listed it,

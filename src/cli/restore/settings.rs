@@ -14,6 +14,7 @@ use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
 use crate::admin_api::backups::{RESTORE, RESTORE_USER, RestoreOrder, RestoredSettings};
 use crate::admin_api::cluster::CLUSTER;
+use crate::admin_api::space::SPACE;
 use crate::admin_api::users::{CA, CREATE_USER, ListedUser, REMOVE_USER, RemovalOrder, RightsOrder, USERS};
 use crate::cli::connection::admin_client::{self, call};
 use crate::cli::connection::http_client::AdminAddress;
@@ -97,10 +98,16 @@ impl Destination {
 
     /// Creates the missing keyspaces. When restoring into a new cluster, also applies the backed-up settings to
     /// existing keyspaces.
-    pub(super) fn restore_keyspaces(&self, settings: &Settings) -> Result<(), Failure> {
+    pub(super) fn restore_keyspaces(&self, settings: &Settings, even_if_full: bool) -> Result<(), Failure> {
         let replaces = self.is_new && settings.is_complete;
         let restore = |keyspace: &Keyspace| {
-            restore_keyspace(&self.admin, keyspace.clone(), settings.is_compressed(&keyspace.name), replaces)
+            restore_keyspace(
+                &self.admin,
+                keyspace.clone(),
+                settings.is_compressed(&keyspace.name),
+                replaces,
+                even_if_full,
+            )
         };
         settings.saved.keyspaces.iter().try_for_each(restore)
     }
@@ -186,10 +193,14 @@ pub(super) fn restore_keyspace(
     keyspace: Keyspace,
     is_compressed: bool,
     replaces: bool,
+    even_if_full: bool,
 ) -> Result<(), Failure> {
     let compressed = Vec::from_iter(is_compressed.then(|| keyspace.name.clone()));
     let part = ClusterSettings { keyspaces: vec![keyspace], compressed, ..ClusterSettings::default() };
-    let answer = send(admin, &part, replaces, false)?;
+    let settings = STANDARD.encode(part.encode());
+    // A node without the report does not check the space either, and refuses the field.
+    let even_if_full = even_if_full && call(admin, &SPACE, ()).is_ok();
+    let answer = call(admin, &RESTORE, RestoreOrder { settings, replaces, is_last: false, even_if_full })?.value;
     answer
         .keyspaces
         .iter()
@@ -203,7 +214,7 @@ fn send(
     replaces: bool,
     is_last: bool,
 ) -> Result<RestoredSettings, Failure> {
-    let order = RestoreOrder { settings: STANDARD.encode(part.encode()), replaces, is_last };
+    let order = RestoreOrder { settings: STANDARD.encode(part.encode()), replaces, is_last, even_if_full: false };
     Ok(call(admin, &RESTORE, order)?.value)
 }
 
