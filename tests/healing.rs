@@ -73,7 +73,17 @@ fn a_restart_lists_only_the_keys_that_have_changed_even_after_a_kill() {
 #[test]
 #[ignore = "second tier: slow"]
 fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
-    let mut cluster = TestCluster::start(3, 2);
+    lose_disks(3);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn lost_disks_of_five_nodes_are_filled_again() {
+    lose_disks(5);
+}
+
+fn lose_disks(nodes: usize) {
+    let mut cluster = TestCluster::start(nodes, 2);
     let value_bytes = if is_long() { 65_000 } else { 2 * 1024 };
     let (kept, busy) = (Account::open("kept", 3000, value_bytes), Account::open("busy", 500, 1000));
     let client = cluster.connect();
@@ -102,7 +112,7 @@ fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
         load.wait_for_more(100);
     }
     load.finish_well();
-    // After the kill, only the two nodes that lost their disks remain.
+    // After the kill, some keys are only on the two nodes that lost their disks.
     cluster.wait_until_in_sync();
     cluster.node(0).kill();
     kept.check_all(&client, &patient());
@@ -112,11 +122,21 @@ fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
 #[test]
 #[ignore = "second tier: slow"]
 fn nodes_are_restarted_one_after_the_other_under_load_and_no_request_fails() {
-    let mut cluster = TestCluster::start(3, 2);
+    restart_each(3);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn five_nodes_are_restarted_under_load_and_no_request_fails() {
+    restart_each(5);
+}
+
+fn restart_each(nodes: usize) {
+    let mut cluster = TestCluster::start(nodes, 2);
     let account = Account::open("rolling", 1000, 500);
     account.write_all(&cluster.connect(), &patient());
     let load = Load::start(&account, || cluster.connect(), &Options::new());
-    for index in 0..3 {
+    for index in 0..nodes {
         load.wait_for_more(200);
         cluster.node(index).stop();
         load.wait_for_more(200);

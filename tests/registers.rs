@@ -57,12 +57,22 @@ fn options() -> Options {
 
 #[test]
 fn a_counter_is_right_to_the_last_visit_though_nodes_are_killed_again_and_again() {
-    let mut cluster = TestCluster::start_with(3, 1, REGISTERS);
+    count_beside_kills(3);
+}
+
+#[test]
+#[ignore = "second tier: slow"]
+fn a_counter_on_five_nodes_is_right_though_each_is_killed() {
+    count_beside_kills(5);
+}
+
+fn count_beside_kills(nodes: usize) {
+    let mut cluster = TestCluster::start_with(nodes, 1, REGISTERS);
 
     let count = Arc::new(Count::default());
     let (counting, addresses) = (Arc::clone(&count), cluster.addresses());
     let clients = std::thread::spawn(move || counting.count(addresses));
-    for index in (0..3).cycle().take(KILLS) {
+    for index in (0..nodes).cycle().take(KILLS.max(nodes)) {
         count.wait_for_more(50);
         cluster.node(index).kill();
         count.wait_for_more(50);

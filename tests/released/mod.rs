@@ -72,33 +72,33 @@ fn said(program: &Path, arguments: &[&str]) -> String {
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn nodes_of_the_first_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(FIRST);
+    upgrade_under_load(FIRST, 3);
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn nodes_of_the_second_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(SECOND);
+    upgrade_under_load(SECOND, 3);
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn nodes_of_the_third_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(THIRD);
+    upgrade_under_load(THIRD, 3);
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn nodes_of_the_fourth_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(FOURTH);
+fn more_nodes_than_replicas_of_the_fourth_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(FOURTH, 4);
 }
 
-fn upgrade_under_load(commit: &str) {
+fn upgrade_under_load(commit: &str, nodes: usize) {
     let Some(folder) = released(commit) else { return };
-    let mut cluster = TestCluster::lay_out(3, 2);
+    let mut cluster = TestCluster::lay_out(nodes, 2);
     let old = unpack_program(&folder, cluster.directory.path());
     let new = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
-    for node in 0..3 {
+    for node in 0..nodes {
         cluster.node(node).program.clone_from(&old);
         cluster.node(node).unset("--redis-listen");
     }
@@ -109,7 +109,7 @@ fn upgrade_under_load(commit: &str) {
     kept.write_all(&cluster.connect(), &patient());
     let load = Load::start(&busy, || cluster.connect(), &patient());
 
-    for upgraded in 0..3 {
+    for upgraded in 0..nodes {
         cluster.node(upgraded).stop();
         cluster.node(upgraded).program.clone_from(&new);
         cluster.node(upgraded).restart();
@@ -120,13 +120,13 @@ fn upgrade_under_load(commit: &str) {
             for (index, node) in cluster.nodes().iter().enumerate() {
                 let address = node.client.to_string();
                 let sum = said(program, &["add", "visits", "1", "--keyspace", "counters", "--addr", &address]);
-                assert_eq!(sum, (6 * upgraded + 3 * place + index + 1).to_string());
+                assert_eq!(sum, (nodes * (2 * upgraded + place) + index + 1).to_string());
             }
         }
         let name = format!("made-{upgraded}");
         said(&old, &["keyspace", "create", &name, "--admin", &cluster.nodes()[upgraded].admin.to_string()]);
         said(&new, &["keyspace", "alter", &name, "--read", "one", "--admin", &admin]);
-        let address = cluster.nodes()[(upgraded + 1) % 3].client.to_string();
+        let address = cluster.nodes()[(upgraded + 1) % nodes].client.to_string();
         said(&new, &["put", "key", "value", "--keyspace", &name, "--addr", &address]);
         assert_eq!(said(&old, &["get", "key", "--keyspace", &name, "--addr", &address]), "value");
     }
