@@ -69,7 +69,7 @@ impl Site {
             counts.iter().for_each(|count| count.store(0, Ordering::SeqCst));
             let began = Instant::now();
             let have_asked = || counts.iter().all(|count| 2 * KEYS <= count.load(Ordering::SeqCst));
-            let is_done = eventually(|| FAULT_TIME_MIN < began.elapsed() && have_asked());
+            let is_done = eventually(|| FAULT_TIME_MIN < began.elapsed() && have_asked() && self.has_noticed(fault));
             is_over.store(true, Ordering::SeqCst);
             let costs = threads.into_iter().map(|thread| thread.join().expect("the program runs")).collect();
             self.set(fault, false);

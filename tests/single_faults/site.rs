@@ -6,8 +6,8 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use crate::disk_faults::{Throttle, Volume};
-use crate::support::TestCluster;
 use crate::support::switch::Switch;
+use crate::support::{TestCluster, metric};
 
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 const LOSS: &str = "add table inet loss; add chain inet loss input { type filter hook input priority 0; }; \
@@ -86,6 +86,16 @@ impl Site {
 
     fn faulty(&self) -> usize {
         self.outside() - 1
+    }
+
+    /// False while the node has not reported a fault of its own disk or clock. That shows that the fault is real.
+    pub fn has_noticed(&self, fault: Fault) -> bool {
+        let is_own = matches!(
+            fault,
+            Fault::SlowDisk | Fault::HungDisk | Fault::FullDisk | Fault::ClockBehind | Fault::ClockAhead
+        );
+        let is_skipped = fault == Fault::SlowDisk && self.throttle.is_none();
+        !is_own || is_skipped || 0.0 < metric(self.cluster.nodes()[self.faulty()].admin, "rondo_trouble")
     }
 
     /// Begins or ends a fault.
