@@ -64,6 +64,7 @@ fn a_loss_is_told_exactly_and_stays_until_it_is_accepted() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn each_verdict_listing_count_export_and_feed_of_a_single_node_reports_its_loss() {
     const DAMAGED: i32 = 5;
     const UNWELL: i32 = 6;

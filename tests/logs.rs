@@ -87,6 +87,7 @@ fn end(mut child: Child) -> ExitStatus {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_log_that_nobody_reads_stops_neither_requests_nor_the_end_of_the_node() {
     let mut cluster = TestCluster::lay_out(1, 1);
     let (child, _reader) = node_without_reader(&mut cluster);

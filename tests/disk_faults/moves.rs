@@ -35,7 +35,7 @@ fn four_of_five(volume: &Volume) -> TestCluster {
     cluster.init();
     let client = Client::connect(&cluster.addresses()[..4]).expect("a node answers");
     for number in 0..200 {
-        client.put(&format!("key-{number}"), "v".repeat(20_000), &options()).expect("stored");
+        client.put(format!("key-{number}"), "v".repeat(20_000), &options()).expect("stored");
     }
     cluster
 }
@@ -117,7 +117,7 @@ fn a_move_pauses_at_the_reserve_can_be_aborted_and_continues_with_space() {
     assert!(cluster.nodes()[1].log().contains("the move of keys is paused"));
     let client = Client::connect(&cluster.addresses()[..4]).expect("a node answers");
     for number in 0..20 {
-        client.put(&format!("more-{number}"), "v", &options().level(Level::All)).expect("all replicas accept puts");
+        client.put(format!("more-{number}"), "v", &options().level(Level::All)).expect("all replicas accept puts");
     }
 
     volume.fill(50);
@@ -140,7 +140,7 @@ fn a_full_node_that_has_missed_writes_hands_keys_to_a_new_node() {
     volume.fill(55);
     await_words(&cluster, &["status"], "is full");
     for number in 0..100 {
-        assert!(eventually(|| client.put(&format!("missed-{number}"), "v", &options()).is_ok()));
+        assert!(eventually(|| client.put(format!("missed-{number}"), "v", &options()).is_ok()));
     }
 
     cluster.node(4).restart();
@@ -171,14 +171,14 @@ fn a_dropped_keyspace_frees_the_space_of_a_full_node() {
     succeed(&cluster, &["keyspace", "create", "old"]);
     let (value, old) = ("v".repeat(900_000), options().keyspace("old").level(Level::All));
     for number in 0..80 {
-        assert!(eventually(|| client.put(&format!("key-{number}"), value.clone(), &old).is_ok()));
+        assert!(eventually(|| client.put(format!("key-{number}"), value.clone(), &old).is_ok()));
     }
     // A search for large keys begins with a checkpoint.
     succeed(&cluster, &["bigkeys"]);
     volume.fill(55);
     await_words(&cluster, &["status"], "is full");
     for number in 0..20 {
-        assert!(eventually(|| client.put(&format!("missed-{number}"), "v", &options()).is_ok()));
+        assert!(eventually(|| client.put(format!("missed-{number}"), "v", &options()).is_ok()));
     }
     succeed(&cluster, &["keyspace", "drop", "old", "--yes"]);
     await_words(&cluster, &["status"], "All is well");

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::{MutexGuard, PoisonError};
 
 use rondo_client::blocking::Client;
-use rondo_client::{Login, Options};
+use rondo_client::{Login, Operation, Options, Outcome};
 use tempfile::TempDir;
 
 use super::{BASE_PORT, PORTS, released, sh, unpack_program};
@@ -57,9 +57,12 @@ impl Archive {
     }
 
     pub fn check_keys(self, client: &Client, has_late_keys: bool) {
-        for (key, value) in self.keys(has_late_keys) {
-            let found = client.get(key.clone(), &patient()).expect("answered");
-            assert!(found.value().map(|value| value.to_vec()) == value.map(String::into_bytes), "{key}");
+        for keys in self.keys(has_late_keys).chunks(200) {
+            let gets = keys.iter().map(|(key, _)| Operation::get(key.clone())).collect();
+            for ((key, value), found) in keys.iter().zip(client.batch(gets, &patient())) {
+                let Ok(Outcome::Get(found)) = found else { panic!("{key}: {found:?}") };
+                assert!(found.value().map(|value| value.to_vec()) == value.clone().map(String::into_bytes), "{key}");
+            }
         }
     }
 }

@@ -158,6 +158,7 @@ fn no_process_of_a_command_outlives_its_lock_after_signals() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_command_gets_its_time_to_stop_and_no_more() {
     let mut cluster = TestCluster::start_with(1, 1, REGISTERS);
     let script = "trap 'sleep 0.6; echo tidy; sleep 600' TERM; echo started; sleep 600 & wait";

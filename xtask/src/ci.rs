@@ -196,7 +196,7 @@ fn command(step: &Step, plan: Plan) -> Result<Command, String> {
 /// The gate installs no optional programs for the groups that it runs, so these groups never see any.
 fn ignored_tests(group: Group, plan: Plan) -> Result<Command, String> {
     let mut command = match group {
-        Group::Released | Group::Slow => cargo_without_tools(base_tools::UNPACKERS)?,
+        Group::Released | Group::Slow => cargo_without_tools(base_tools::OF_SLOW_TESTS)?,
         Group::Linters | Group::Troubles | Group::WithTools => cargo(),
     };
     command.args(["test", "--workspace", "--no-fail-fast", "--tests", "--", "--ignored", "--exact"]);

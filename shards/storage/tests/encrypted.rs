@@ -26,7 +26,7 @@ const SUITES: [&str; 12] = [
 #[ignore = "second tier: repeats other suites"]
 fn the_suites_pass_on_encrypted_files() {
     let mut suites = Command::new(std::env::current_exe().expect("the test program"));
-    suites.args(SUITES).arg("encrypted::files_are_encrypted_if_the_environment_asks_for_it");
+    suites.arg("--include-ignored").args(SUITES).arg("encrypted::files_are_encrypted_if_the_environment_asks_for_it");
     let output = suites.env(ENCRYPT_ALL, "1").output().expect("it starts");
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{printed}");

@@ -95,6 +95,7 @@ fn whatever_is_cut_off_is_missed_and_what_is_left_is_read() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn every_flipped_bit_costs_at_most_the_record_or_the_batch_that_it_hit() {
     let disk = TracedDisk::default();
     let path = small_log(&disk, &mut MemorySortedStore::new(), true);

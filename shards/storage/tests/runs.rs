@@ -100,6 +100,7 @@ fn every_power_cut_leaves_all_that_was_flushed_and_nothing_half_done() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_flipped_bit_costs_at_most_the_record_that_it_hits() {
     let (disk, mut model) = (TracedDisk::default(), Model::new());
     let mut store = RunStore::on(disk.clone()).expect("opened");

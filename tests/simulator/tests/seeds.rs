@@ -13,6 +13,7 @@ fn a_few_seeds_keep_every_promise() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_seed_means_the_same_run_every_time() {
     for seed in [3, 14] {
         let (first, second) = (run_seed(seed, false), run_seed(seed, false));
@@ -22,6 +23,7 @@ fn a_seed_means_the_same_run_every_time() {
 }
 
 #[test]
+#[ignore = "second tier: slow"]
 fn a_readable_run_is_the_same_run() {
     let (silent, readable) = (run_seed(5, false), run_seed(5, true));
     assert_eq!(silent.hash, readable.hash);

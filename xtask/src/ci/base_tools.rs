@@ -12,8 +12,8 @@ const PROGRAMS: &[&str] = &[
     "truncate", "umount", "unshare", "wc",
 ];
 
-/// The further programs of the slow tests, which unpack the released versions.
-pub const UNPACKERS: &[&str] = &["chmod", "tar", "xz"];
+/// The further programs of the slow tests, which also unpack the released versions.
+pub const OF_SLOW_TESTS: &[&str] = &["chmod", "rmdir", "sed", "seq", "sort", "sync", "tar", "xz"];
 
 /// A cargo setting that runs tests with only [`PROGRAMS`] and `further` in their `PATH`. The compiler keeps the full
 /// `PATH`.
