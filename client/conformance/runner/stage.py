@@ -125,8 +125,9 @@ class Stage:
                 require(len(ids) == int(count), f"the changes have {len(ids)} different ids")
             case ["copies", name]:
                 requests = self._requests(name)
-                items, asked = {request.body[8:] for request in requests}, {request.node for request in requests}
-                require(len(items) == 1 < len(asked), f"{len(items)} different ones went to the nodes {asked}")
+                contents = {request.body[8:] for request in requests}
+                asked = {request.node for request in requests}
+                require(len(contents) == 1 < len(asked), f"{len(contents)} different ones went to the nodes {asked}")
             case ["apart", name, millis]:
                 first, second = self._requests(name)[-2:]
                 require(second.clock - first.clock >= int(millis) - 1, f"{second.clock - first.clock} ms apart")
