@@ -196,7 +196,9 @@ fn object_lock_works_and_other_refusals_name_their_cause() {
         s3.set_rule(move |request| {
             (request.method == "GET" && request.key.ends_with(".run")).then_some(S3Fault::Error(status, code))
         });
-        assert!(!shell.expect("rondo backup restore PLACE latest", 2, words).contains("disk"));
+        // Only the line with the needed space may mention a disk.
+        let said = shell.expect("rondo backup restore PLACE latest", 2, words);
+        assert!(said.lines().all(|line| !line.contains("disk") || line.ends_with("must stay free")), "{said}");
     }
     shell.expect(CREATE, 0, "is archived");
     s3.set_rule(|_| None);
