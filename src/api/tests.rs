@@ -1,5 +1,6 @@
 //! Tests of the port with slow clients. They need no running node.
 
+use std::fs::read_to_string;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -87,6 +88,23 @@ fn put(server: SocketAddr) -> String {
     answer.split(' ').nth(1).expect("a status").to_owned()
 }
 
+/// Waits until the port has read all that `client` has sent, or has closed the connection.
+fn wait_until_read(client: &TcpStream) {
+    let address = format!("0100007F:{:04X}", client.local_addr().expect("it is bound").port());
+    let is_queued = |line: &str| {
+        // The columns: number, local address, remote address, state, and the bytes to send and to read.
+        let columns: Vec<&str> = line.split_whitespace().take(5).collect();
+        let is_established = columns[3] == "01";
+        is_established && columns[1..3].contains(&address.as_str()) && columns[4] != "00000000:00000000"
+    };
+    let has_answer = || rustix::io::ioctl_fionread(client).is_ok_and(|bytes| 0 < bytes);
+    let began = Instant::now();
+    while !has_answer() && read_to_string("/proc/net/tcp").expect("the sockets are listed").lines().any(is_queued) {
+        assert!(began.elapsed() < SOON, "the port does not read");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 #[test]
 fn whoever_holds_room_and_sends_no_more_makes_room_for_others() {
     let unfinished = [PUT.as_bytes(), &vec![0; (1 << 20) - 1]].concat();
@@ -98,6 +116,8 @@ fn whoever_holds_room_and_sends_no_more_makes_room_for_others() {
             let mut other = TcpStream::connect(server).expect("the port is open");
             // The port may refuse the request before all of it is sent.
             let _ = other.write_all(&unfinished);
+            // Otherwise both bodies would compete for the last room, and the put could win each time.
+            wait_until_read(&other);
             others.push(other);
             put(server)
         });
