@@ -159,6 +159,29 @@ fn an_edit_that_an_earlier_attempt_has_made_is_not_made_again() {
 }
 
 #[test]
+fn a_failed_disk_does_not_hide_that_the_refusal_of_another_replica_passes() {
+    for passing in [Refusal::EpochTooOld, Refusal::Busy] {
+        for refusals in [[passing, Refusal::DiskFailed], [Refusal::DiskFailed, passing]] {
+            let mut own = Coordinator::new(ConflictPolicy::Register);
+            own.edit(1, Append(b'a'));
+            for ((from, ticket), refusal) in core::mem::take(&mut own.outside.prepares).into_iter().zip(refusals) {
+                own.vote(from, ticket, Vote::Refused(refusal));
+            }
+            if passing == Refusal::Busy {
+                let replies = &own.outside.replies;
+                assert!(matches!(replies[..], [DataReply::Refused { refusal: Refusal::Busy, .. }]), "{replies:?}");
+                continue;
+            }
+            assert!(own.outside.replies.is_empty(), "{refusals:?}: {:?}", own.outside.replies);
+            own.shard.pass(Duration::from_millis(100), |effect| own.outside.note(effect));
+            own.promise(&Vote::Nothing);
+            own.accept(&Vote::Taken);
+            assert_eq!(own.answers(), [b"a"], "{refusals:?}");
+        }
+    }
+}
+
+#[test]
 fn an_edit_of_a_key_that_is_no_register_is_refused() {
     let mut own = Coordinator::new(ConflictPolicy::Lww);
     own.edit(1, Append(b'a'));

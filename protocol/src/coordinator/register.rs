@@ -138,6 +138,7 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
         pauses: 0,
         bid_at: now,
         refusal: Refusal::NotEnoughReplicas,
+        has_passing_refusal: false,
     });
     if is_get {
         return read(register, true, operations, cx);

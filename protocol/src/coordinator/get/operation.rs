@@ -235,6 +235,18 @@ impl Get {
         }
     }
 
+    /// The refusal of a get whose quorum is impossible. An epoch mismatch comes first, because it soon passes. The only
+    /// replica of a key gives its own reason.
+    fn cause_of_failure(&self) -> Refusal {
+        if self.refusal == Refusal::EpochTooOld || !self.other_epoch.is_empty() {
+            Refusal::EpochTooOld
+        } else if self.plan.quorum.copies() == 1 {
+            self.refusal
+        } else {
+            Refusal::NotEnoughReplicas
+        }
+    }
+
     /// Replies if the quorum is reached, gives up if it has become impossible, and otherwise asks more replicas as
     /// needed.
     pub(super) fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
@@ -267,11 +279,7 @@ impl Get {
             self.ask_enough(ticket, cx);
         }
         if !self.plan.quorum.can_still_be_reached() {
-            // Report the replica's own reason if there is only one replica, or if the reason is an epoch mismatch. Both
-            // are more informative than `NotEnoughReplicas`.
-            let is_telling = self.plan.quorum.copies() == 1 || self.refusal == Refusal::EpochTooOld;
-            let refusal = if is_telling { self.refusal } else { Refusal::NotEnoughReplicas };
-            return self.give_up(refusal, cx);
+            return self.give_up(self.cause_of_failure(), cx);
         }
         Progress::Waits
     }

@@ -45,8 +45,10 @@ pub(crate) struct Register {
     pub(super) pauses: u32,
     /// When the current ballot was chosen, or the operation began if it has none.
     pub(super) bid_at: Instant,
-    /// The reason for the most recent refusal by a replica.
+    /// The reason for the most recent refusal by a replica. Within a round, one that soon passes takes precedence.
     pub(super) refusal: Refusal,
+    /// True if a replica has refused this round for a reason that soon passes, so that another round may succeed.
+    pub(super) has_passing_refusal: bool,
 }
 
 #[derive(Debug)]

@@ -47,6 +47,7 @@ pub(super) fn ask(
     let mut quorum = register.plan.quorum.anew();
     quorum.replicas().without(asked).places().for_each(|place| quorum.record_failure(place));
     register.plan.quorum = quorum;
+    register.has_passing_refusal = false;
     register.is_spreading = matches!(register.stage, RegisterStage::Accepting { .. });
     let mut wake = register.wake();
     if matches!(register.stage, RegisterStage::Reading { is_first: true, .. }) {
@@ -193,7 +194,11 @@ impl Register {
         let quorum = &mut self.plan.quorum;
         let (ballot, told) = match vote {
             Vote::Refused(refusal) => {
-                self.refusal = refusal;
+                let is_passing = matches!(refusal, Refusal::EpochTooOld | Refusal::Busy);
+                if is_passing || !self.has_passing_refusal {
+                    self.refusal = refusal;
+                }
+                self.has_passing_refusal |= is_passing;
                 return quorum.record_failure(place);
             }
             Vote::Promised(ballot) => {
