@@ -84,12 +84,21 @@ impl Hold {
         }
     }
 
-    /// Releases both locks, even if other references to this value remain.
+    /// Releases both locks, even if other references to this value remain. Closing the files would not be enough: a
+    /// child process shares them until it executes its program.
     pub(super) fn release(&self) {
-        drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
-        if let Err(error) = self.directory.unlock() {
-            tracing::debug!(%error, "cannot unlock the data directory; it stays locked until this process exits");
+        let lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        for file in lock.iter().chain([&self.directory]) {
+            if let Err(error) = file.unlock() {
+                tracing::debug!(%error, "cannot unlock the data directory; it stays locked until its files close");
+            }
         }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 
@@ -135,4 +144,20 @@ fn user_of(path: &Path) -> Option<String> {
     };
     let process = list(PathBuf::from("/proc")).filter(|_| !files.is_empty()).filter(is_node).find(has_open)?;
     Some(format!("{} ({})", process.file_name()?.to_string_lossy(), name_of(&process).trim_end()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_directory_is_free_although_its_lock_file_is_still_open() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let hold = Hold::take(directory.path()).expect("it is free");
+        let lock = hold.lock.lock().expect("nothing has panicked");
+        let _shared = lock.as_ref().expect("it is held").try_clone().expect("the file can be shared");
+        drop(lock);
+        hold.release();
+        Hold::take(directory.path()).expect("it is free again");
+    }
 }
