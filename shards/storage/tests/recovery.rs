@@ -266,6 +266,48 @@ fn a_missing_foreign_or_misnamed_segment_costs_what_it_held_and_no_more() {
     }
 }
 
+#[test]
+fn a_lost_segment_is_noticed_wherever_the_last_checkpoint_ends() {
+    let foreign = of_another_shard();
+    // Without a checkpoint of its own, the longer log gets one from the replay, which cannot hold it in memory.
+    for (checkpointed, keys) in (1..8).map(|before| (Some(before), 8)).chain((36..48).map(|keys| (None, keys))) {
+        let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
+        let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("fresh");
+        for key in 0..keys {
+            if Some(key) == checkpointed {
+                shard.checkpoint(&mut sorted).expect("checkpointed");
+            }
+            shard.put(key, object(key, 300)).expect("written");
+        }
+        Shard::open(&disk, &mut sorted, small_options()).expect("restarted");
+        for path in disk.paths().into_iter().filter(|path| path.ends_with(".log")) {
+            for damage in ["removed", "swapped", "emptied", "zeroed"] {
+                let (damaged, mut sorted) = (disk.copy(), sorted.clone());
+                match damage {
+                    "removed" => damaged.lose(&path),
+                    "swapped" => damaged.spoil(&path, |bytes| bytes.clone_from(&foreign)),
+                    "emptied" => damaged.spoil(&path, Vec::clear),
+                    _ => damaged.spoil(&path, |bytes| bytes[..batch_at(0)].fill(0)),
+                }
+                let mut shard = Shard::open(&damaged, &mut sorted, small_options()).expect("opened");
+                let absent: Vec<u64> = (0..keys).filter(|key| shard.look(&sorted, *key) == Seen::Absent).collect();
+                assert_eq!(absent, [0; 0], "{path} {damage}, of {keys} puts, checkpoint after {checkpointed:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_segment_that_began_after_a_clean_stop_is_noticed_without_its_mark() {
+    let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
+    small_log(&disk, &mut sorted, true);
+    Shard::open(&disk, &mut sorted, small_options()).expect("restarted").put(10, object(10, 300)).expect("written");
+    disk.lose_marks();
+    disk.spoil("wal/000000000000000b.log", |bytes| bytes[..batch_at(0)].fill(0));
+    let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("opened");
+    assert_eq!(shard.look(&sorted, 10), Seen::Unreadable);
+}
+
 /// A segment of shard 4.
 fn of_another_shard() -> Vec<u8> {
     let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());

@@ -14,7 +14,7 @@ use crate::memory::frozen::FrozenMemtable;
 use crate::record::{LogRecord, Lsn};
 use crate::shard_store::ShardStore;
 use crate::sorted_store::SortedStore;
-use crate::wal::{SegmentEnd, SegmentReader};
+use crate::wal::{SegmentEnd, SegmentId, SegmentReader};
 use crate::wounds::WoundCause;
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ pub(super) struct Replay<'a> {
     end: Lsn,
     /// True if the shard stopped cleanly. `end` is then the log's exact last LSN, not just a lower bound.
     is_sealed: bool,
+    /// True once an unknown number of records counts as lost.
+    is_end_lost: bool,
     /// The first LSN of each unusable segment file.
     unusable: Vec<Lsn>,
     /// The latest checkpoint written during the replay, if any. It holds the checkpoint's last LSN, and an upper bound
@@ -56,6 +58,7 @@ impl<'a> Replay<'a> {
             upto: manifest.upto,
             end: manifest.end,
             is_sealed: manifest.is_sealed,
+            is_end_lost: false,
             unusable: Vec::new(),
             spilled: None,
             losses: Losses::default(),
@@ -173,19 +176,31 @@ impl<'a> Replay<'a> {
         !is_exact && !has_empty_place
     }
 
+    /// Ends the replay by checking that the log did not go on beyond the last record that was replayed.
     pub(super) fn close(&mut self, on_disk: &FoundSegments) {
         let end = self.end;
         self.lose_to(end, WoundCause::LogEnd, "the end of the log is missing");
-        let beyond = on_disk.unusable.iter().find(|(id, _)| self.next <= id.first);
         let is_exact = self.is_sealed && self.next == end.next();
-        if let Some((_, fault)) = beyond.filter(|_| !is_exact) {
-            let what = fault.what.clone();
-            self.lose_unknown(WoundCause::LogEnd, &what);
+        // After a clean stop, the log can only have gone on in a segment that begins with the next record.
+        let unusable = on_disk.unusable.iter().find(|(id, _)| match is_exact {
+            true => id.first == self.next,
+            false => self.may_be_last(*id, on_disk),
+        });
+        if let Some((_, fault)) = unusable {
+            self.lose_unknown(WoundCause::LogEnd, &fault.what);
         }
-        if let Some(id) = on_disk.newest_marked.filter(|id| self.next <= id.first) {
+        let is_missing = |id: &SegmentId| self.next <= id.first || !is_exact && self.may_be_last(*id, on_disk);
+        if let Some(id) = on_disk.newest_marked.filter(is_missing) {
             self.lose_before_segment(id.first, &id.path());
             self.lose_unknown(WoundCause::LogEnd, &format!("the records of {} are missing", id.path()));
         }
+    }
+
+    /// True if the segment `id`, which was not replayed, may hold records that are not accounted for. It may begin
+    /// before `next`, because a checkpoint can end in the middle of a segment.
+    fn may_be_last(&self, id: SegmentId, on_disk: &FoundSegments) -> bool {
+        let is_earlier = |live: &Live| (live.header.first_lsn, live.id.attempt) < (id.first, id.attempt);
+        self.next <= id.first || !self.is_end_lost && on_disk.live.last().is_none_or(is_earlier)
     }
 
     fn take(&mut self, lsn: Lsn, record: LogRecord<'_>) {
@@ -222,6 +237,7 @@ impl<'a> Replay<'a> {
     pub(super) fn lose_unknown(&mut self, cause: WoundCause, what: &str) {
         let upto = Lsn(self.next.0 - 1 + LSN_GAP);
         self.losses.lose_unknown(self.next, upto, cause, what);
+        self.is_end_lost = true;
         self.pass(upto);
     }
 

@@ -47,7 +47,8 @@ pub(super) struct FoundSegments {
     pub(super) live: Vec<Live>,
     /// Files that have the name of a segment but no usable header.
     pub(super) unusable: Vec<(SegmentId, Fault)>,
-    /// The newest segment that is known to have held acknowledged records, whether or not it still exists.
+    /// The newest segment that is known to have held acknowledged records, whether or not it still exists. `None` if a
+    /// checkpoint has released it.
     pub(super) newest_marked: Option<SegmentId>,
 }
 
@@ -71,7 +72,8 @@ pub(super) async fn find<D: Disk>(
     let is_marked = |id| marks.iter().any(|mark| mark.id == id);
     let is_own =
         |header: &SegmentHeader| marks.iter().any(|mark| (mark.id.first, mark.salt) == (header.first_lsn, header.salt));
-    let mut on_disk = FoundSegments { newest_marked: marks.last().map(|mark| mark.id), ..FoundSegments::default() };
+    let newest_marked = marks.last().map(|mark| mark.id).filter(|id| first_live <= id.first);
+    let mut on_disk = FoundSegments { newest_marked, ..FoundSegments::default() };
     for id in segment_ids(disk).await? {
         let path = id.path();
         let fault = |reason: &'static str, what: String| Fault { reason, what: format!("{path}: {what}") };
