@@ -30,7 +30,7 @@ pub mod status;
 
 pub use config::{CacheSizing, NodeConfig, RedisPort, Tuning};
 pub use join::FoundingOrder;
-pub use net::notice_vanished_peers;
+pub use net::{TlsSession, notice_vanished_peers};
 pub use node::activity::ShardPast;
 pub use node::call_queue::IncomingCall;
 pub use node::control_group::cores_of_quota;

@@ -1,19 +1,20 @@
 //! The transport layer between a connection's bytes and its socket: plaintext or TLS.
 //!
-//! rustls does no I/O itself: this module feeds it received bytes and writes its encrypted records to the socket. An
+//! This module feeds a [`TlsSession`] the received bytes, and writes its encrypted records to the socket. An
 //! idle connection holds no buffer, because the read buffer is shared by all connections of one kind (clients or
 //! peers).
 
 use core::cell::RefCell;
 use core::task::{Context, Poll, ready};
-use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
+use std::io::{self, ErrorKind, IoSlice, Write};
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use rondo_protocol::access::NodeKey;
-use rustls::{ClientConnection, Connection, InvalidMessage, ServerConfig, ServerConnection};
+use rustls::{ClientConnection, ServerConfig, ServerConnection};
 
-use super::pieces::{Pieces, append, pieces_of};
+use super::pieces::append;
+use super::tls_session::{TlsSession, room_of};
 use crate::limits::{RECORD_BYTES_MAX, SEALED_BYTES_MAX, SEALED_READ_BYTES_MAX, SEALED_READ_BYTES_MIN};
 use crate::runtime::Stream;
 use crate::security::cluster_proof::{BINDING_LABEL, Binding};
@@ -24,13 +25,7 @@ pub(crate) enum Channel {
     Plain,
     /// An accepted connection that has not received anything yet. Its first byte shows whether the other side uses TLS.
     Undecided(Arc<ServerConfig>),
-    Tls(Box<TlsChannel>),
-}
-
-/// The TLS state of a connection. rustls buffers the records that are not yet written to the socket.
-#[derive(Debug)]
-pub(crate) struct TlsChannel {
-    connection: Connection,
+    Tls(Box<TlsSession>),
 }
 
 /// TLS buffers shared by all connections of one kind (clients or peers).
@@ -43,7 +38,7 @@ pub(crate) struct TlsBuffers {
 impl Channel {
     /// Creates the TLS channel for an outgoing connection.
     pub(crate) fn to(connection: ClientConnection) -> Channel {
-        Channel::Tls(Box::new(TlsChannel { connection: connection.into() }))
+        Channel::Tls(Box::new(TlsSession::new(connection)))
     }
 
     /// The key with which the peer has authenticated; `None` without TLS.
@@ -77,7 +72,7 @@ impl Channel {
         let mut received = buffers.received.borrow_mut();
         received.resize(SEALED_READ_BYTES_MAX, 0);
         loop {
-            ready!(tls.poll_send(stream, cx))?;
+            ready!(poll_records(tls, stream, cx))?;
             if !tls.connection.is_handshaking() {
                 return Poll::Ready(Ok(()));
             }
@@ -116,7 +111,7 @@ impl Channel {
             if let Channel::Tls(tls) = self {
                 // Send any pending TLS handshake replies. If the socket does not accept all of them, the task is woken
                 // when it becomes writable.
-                let _ = tls.poll_send(stream, cx)?;
+                let _ = poll_records(tls, stream, cx)?;
                 match tls.take_opened(buffer) {
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                     opened => return Poll::Ready(opened),
@@ -131,7 +126,7 @@ impl Channel {
                 *self = match *first {
                     FIRST_BYTE => {
                         let connection = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-                        Channel::Tls(Box::new(TlsChannel { connection: connection.into() }))
+                        Channel::Tls(Box::new(TlsSession::new(connection)))
                     }
                     _ => Channel::Plain,
                 };
@@ -148,7 +143,7 @@ impl Channel {
                         Ok(opened) => return Poll::Ready(Ok(opened)),
                         Err(error) => {
                             // Sends the TLS alert with the reason.
-                            let _ = tls.poll_send(stream, cx);
+                            let _ = poll_records(tls, stream, cx);
                             return Poll::Ready(Err(error));
                         }
                     }
@@ -167,7 +162,7 @@ impl Channel {
         let Channel::Tls(tls) = self else { return stream.try_send(bytes) };
         let mut taken = 0;
         loop {
-            tls.try_send(stream)?;
+            send_records(tls, stream)?;
             if tls.connection.wants_write() || taken == bytes.len() {
                 return Ok(taken);
             }
@@ -181,9 +176,9 @@ impl Channel {
     /// Sends as much of `bytes` as the socket accepts, or registers the task's waker if it accepts nothing yet.
     pub(crate) fn poll_send(&mut self, stream: &Stream, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Channel::Tls(tls) = self else { return stream.poll_send(cx, bytes) };
-        ready!(tls.poll_send(stream, cx))?;
+        ready!(poll_records(tls, stream, cx))?;
         let taken = tls.seal(bytes)?;
-        let _ = tls.poll_send(stream, cx)?;
+        let _ = poll_records(tls, stream, cx)?;
         // During the handshake, rustls buffers only a limited amount of plaintext and may accept none. Returning
         // `Pending` is then safe, because the next handshake bytes wake the task.
         if taken == 0 { Poll::Pending } else { Poll::Ready(Ok(taken)) }
@@ -192,7 +187,7 @@ impl Channel {
     /// Flushes the buffered TLS records; ready when all are sent.
     pub(crate) fn poll_rest(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Channel::Tls(tls) => tls.poll_send(stream, cx),
+            Channel::Tls(tls) => poll_records(tls, stream, cx),
             Channel::Plain | Channel::Undecided(_) => Poll::Ready(Ok(())),
         }
     }
@@ -207,79 +202,23 @@ impl Channel {
         if let Channel::Tls(tls) = self {
             tls.connection.send_close_notify();
             // Ignore a failed send, because the end of the TCP stream also signals the close.
-            let _ = tls.try_send(stream);
+            let _ = send_records(tls, stream);
         }
     }
 }
 
-impl TlsChannel {
-    /// Decrypts the received TLS bytes in `sealed`, and appends the plaintext to `buffer`. Returns the number of
-    /// plaintext bytes.
-    fn open(&mut self, mut sealed: &[u8], buffer: &mut BytesMut) -> io::Result<usize> {
-        let mut opened = 0;
-        while !sealed.is_empty() {
-            if self.connection.read_tls(&mut Pieces(&mut sealed))? == 0 {
-                break; // The other side has said that nothing more comes.
-            }
-            self.connection.process_new_packets().map_err(explain)?;
-            match self.take_opened(buffer) {
-                Ok(count) => opened += count,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(opened)
-    }
-
-    /// Appends decrypted bytes to `buffer` up to its capacity. 0 means that the other side has closed the TLS session.
-    fn take_opened(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
-        let (mut reader, mut taken) = (self.connection.reader(), 0);
-        while room_of(buffer) != 0 {
-            match reader.fill_buf() {
-                Ok([]) => break,
-                Ok(opened) => {
-                    let count = opened.len().min(room_of(buffer));
-                    append(&opened[..count], buffer);
-                    reader.consume(count);
-                    taken += count;
-                }
-                Err(_) if taken != 0 => break,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(taken)
-    }
-
-    /// Encrypts as much of `bytes` as fits in the TLS send buffer, which holds a few records. Returns the number of
-    /// bytes consumed.
-    fn seal(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.connection.writer().write_vectored(&pieces_of(bytes))
-    }
-
-    /// Writes as many encrypted records as the socket accepts without blocking.
-    fn try_send(&mut self, stream: &Stream) -> io::Result<()> {
-        while self.connection.wants_write() {
-            match self.connection.write_tls(&mut Records(stream)) {
-                Ok(_) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes the pending encrypted records to the socket. Returns `Ready` when all are written.
-    fn poll_send(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.connection.wants_write() {
-            ready!(stream.poll_writable(cx));
-            self.try_send(stream)?;
-        }
-        Poll::Ready(Ok(()))
-    }
+/// Writes as many encrypted records as the socket accepts without blocking.
+fn send_records(tls: &mut TlsSession, stream: &Stream) -> io::Result<()> {
+    tls.write_records(&mut Records(stream))
 }
 
-fn room_of(buffer: &BytesMut) -> usize {
-    buffer.capacity() - buffer.len()
+/// Writes the pending encrypted records to the socket. Returns `Ready` when all are written.
+fn poll_records(tls: &mut TlsSession, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    while tls.connection.wants_write() {
+        ready!(stream.poll_writable(cx));
+        send_records(tls, stream)?;
+    }
+    Poll::Ready(Ok(()))
 }
 
 /// A `Write` adapter through which rustls writes records directly to the socket.
@@ -299,15 +238,5 @@ impl Write for Records<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// Converts a TLS error into an I/O error, with a clearer message if the other side does not support TLS.
-fn explain(error: rustls::Error) -> io::Error {
-    match error {
-        rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            io::Error::new(ErrorKind::InvalidData, "the remote end of the connection does not support TLS")
-        }
-        error => io::Error::new(ErrorKind::InvalidData, error),
     }
 }

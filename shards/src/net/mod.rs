@@ -23,6 +23,7 @@ mod port;
 mod reader;
 mod redis;
 mod socket;
+mod tls_session;
 mod vanished;
 
 pub(crate) use arrivals::Arrivals;
@@ -34,4 +35,5 @@ pub(crate) use peers::Peers;
 pub(crate) use port::{ListenerKind, Port};
 pub(crate) use reader::{Source, read_loop};
 pub(crate) use socket::Socket;
+pub use tls_session::TlsSession;
 pub use vanished::notice_vanished_peers;

@@ -53,6 +53,11 @@ impl NodeTls {
         NodeTls::new(private).map(Arc::new).map_err(unfit)
     }
 
+    /// An identity that no data directory stores.
+    pub(crate) fn with_new_key() -> Result<NodeTls, Error> {
+        NodeTls::new(draw_private_key())
+    }
+
     fn new(pkcs8: Vec<u8>) -> Result<NodeTls, Error> {
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8));
         let signing = library::sign::any_ecdsa_type(&private)?;
