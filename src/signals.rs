@@ -19,6 +19,10 @@ pub(crate) enum Hangup {
 pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Failure> {
     let failed = |error| Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"));
     let mut signals = Signals::new(termination_signals()).map_err(failed)?;
+    // `nohup` only asks that SIGHUP does not end the process.
+    if matches!(hangup, Hangup::Reloads(_)) {
+        signals.add_signal(SIGHUP).map_err(failed)?;
+    }
     // Only one signal is ever sent, so one slot is enough.
     let (sender, receiver) = flume::bounded(1);
     let pass_on = move || {

@@ -226,6 +226,17 @@ fn a_reload_applies_what_is_safe_names_the_rest_and_refuses_a_broken_file() {
 }
 
 #[test]
+fn sighup_reloads_a_node_that_was_started_under_nohup() {
+    let mut cluster = TestCluster::start(1, 1);
+    let node = cluster.node(0);
+    node.stop();
+    node.launch_under(&["nohup"]);
+    node.wait_until_ready();
+    node.signal(Signal::HUP);
+    assert!(eventually(|| node.log().contains("SIGHUP: nothing to reload")), "{}", node.log());
+}
+
+#[test]
 fn the_advised_node_relieves_a_cluster_without_racks() {
     let mut cluster = TestCluster::lay_out(3, 1);
     (0..3).for_each(|index| cluster.node(index).unset("--rack"));
