@@ -8,7 +8,7 @@ use std::io::{self, IoSlice, Read};
 
 use bytes::BytesMut;
 
-const PIECE_BYTES: usize = 2048;
+pub(super) const PIECE_BYTES: usize = 2048;
 /// Maximum number of chunks in one vectored write to rustls. It is enough to fill rustls's send buffer.
 const PIECES_MAX: usize = 32;
 

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, ErrorKind, Write};
 use bytes::BytesMut;
 use rustls::{Connection, InvalidMessage, ServerConnection};
 
-use super::pieces::{Pieces, append, pieces_of};
+use super::pieces::{PIECE_BYTES, Pieces, append, pieces_of};
 use crate::security::tls::NodeTls;
 
 /// The TLS state of a connection. rustls buffers the records that are not yet written to the socket.
@@ -85,7 +85,8 @@ impl TlsSession {
     /// # Errors
     /// The session has failed.
     pub fn seal(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.connection.writer().write_vectored(&pieces_of(bytes))
+        let mut writer = self.connection.writer();
+        if bytes.len() <= PIECE_BYTES { writer.write(bytes) } else { writer.write_vectored(&pieces_of(bytes)) }
     }
 
     /// Writes as many encrypted records as `socket` accepts without blocking.
