@@ -98,7 +98,11 @@ impl Jobs {
     }
 
     /// Starts the background jobs that are ready, and drops the cancelled ones.
+    #[inline]
     pub(crate) fn begin(&mut self, wounds: &Wounds) {
+        if self.waiting.is_empty() {
+            return;
+        }
         for (needed, job) in core::mem::take(&mut self.waiting) {
             if job.is_cancelled.load(Ordering::Acquire) {
                 continue;

@@ -33,13 +33,16 @@ impl ColdReads {
     }
 
     /// Appends all queued store thread requests to `out`.
+    #[inline]
     pub(crate) fn flush(&mut self, out: &mut Outputs) {
         while !self.waiting.is_empty() {
             let rest = self.waiting.split_off(self.waiting.len().min(COLD_READS_MAX));
             let reads = core::mem::replace(&mut self.waiting, rest);
             out.push(Output::Store(StoreRequest::Get(reads)));
         }
-        out.extend(self.scans.drain(..).map(|scan| Output::Store(StoreRequest::Scan(scan))));
+        if !self.scans.is_empty() {
+            out.extend(self.scans.drain(..).map(|scan| Output::Store(StoreRequest::Scan(scan))));
+        }
     }
 
     /// Requeues reads that did not fit into the store thread's queue, ahead of later ones. Drops those that no

@@ -30,7 +30,9 @@ impl StoreThread {
     /// Appends the queued jobs to `out`.
     #[inline]
     pub(crate) fn flush(&mut self, out: &mut Outputs) {
-        out.extend(self.jobs.drain(..).map(|job| Output::Store(StoreRequest::Run(job))));
+        if !self.jobs.is_empty() {
+            out.extend(self.jobs.drain(..).map(|job| Output::Store(StoreRequest::Run(job))));
+        }
     }
 
     /// After a compaction, asks the store thread for a new snapshot of the Bloom filters and indexes. The old snapshot
