@@ -33,7 +33,8 @@ impl ReplicaSet {
     #[inline]
     pub fn count(self) -> u8 {
         // The count is at most 32, so it fits in a `u8`.
-        self.0.count_ones() as u8
+        // The baseline of x86-64 has no instruction that counts bits, and the usual sets have up to three members.
+        if self.0 < 8 { [0, 1, 1, 2, 1, 2, 2, 3][self.0 as usize] } else { self.0.count_ones() as u8 }
     }
 
     /// The preference list indexes in the set, in ascending order.

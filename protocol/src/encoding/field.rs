@@ -34,6 +34,7 @@ pub(crate) fn read_body<T: Field>(body: Bytes, what: &'static str) -> Result<T, 
 macro_rules! fields {
     ($name:ident: $($field:ident $(+ $zeros:literal)?),* $(; $absent:ident)?) => {
         impl $crate::encoding::Field for $name {
+            #[inline]
             fn append(&self, out: &mut Vec<u8>) {
                 $(
                     $crate::encoding::Field::append(&self.$field, out);
@@ -41,6 +42,7 @@ macro_rules! fields {
                 )*
             }
 
+            #[inline]
             fn read(
                 reader: &mut $crate::encoding::Reader,
                 _: &'static str,
@@ -70,6 +72,7 @@ macro_rules! numbered {
             pub const ALL: [$name; [$($value),*].len()] = [$($name::$variant),*];
 
             /// The variant with this number.
+            #[inline]
             pub fn from_number(number: $number) -> Option<$name> {
                 match number {
                     $($value => Some($name::$variant),)*
@@ -79,10 +82,12 @@ macro_rules! numbered {
         }
 
         impl $crate::encoding::Field for $name {
+            #[inline]
             fn append(&self, out: &mut Vec<u8>) {
                 (*self as $number).append(out);
             }
 
+            #[inline]
             fn read(
                 reader: &mut $crate::encoding::Reader,
                 what: &'static str,
@@ -99,6 +104,7 @@ macro_rules! numbered {
 macro_rules! kinds {
     ($name:ident: $($variant:ident $(($held:ident))? = $kind:literal),*) => {
         impl $crate::encoding::Field for $name {
+            #[inline]
             fn append(&self, out: &mut Vec<u8>) {
                 match self {
                     $($name::$variant $(($held))? => {
@@ -108,6 +114,7 @@ macro_rules! kinds {
                 }
             }
 
+            #[inline]
             fn read(
                 reader: &mut $crate::encoding::Reader,
                 what: &'static str,
@@ -126,10 +133,12 @@ macro_rules! kinds {
 macro_rules! newtypes {
     ($($name:ident),*) => {$(
         impl $crate::encoding::Field for $name {
+            #[inline]
             fn append(&self, out: &mut Vec<u8>) {
                 $crate::encoding::Field::append(&self.0, out);
             }
 
+            #[inline]
             fn read(
                 reader: &mut $crate::encoding::Reader,
                 what: &'static str,
@@ -145,11 +154,13 @@ macro_rules! newtypes {
 macro_rules! optional {
     ($($thing:ty),*) => {$(
         impl $crate::encoding::Field for Option<$thing> {
+            #[inline]
             fn append(&self, out: &mut Vec<u8>) {
                 $crate::encoding::Field::append(&self.is_some(), out);
                 self.iter().for_each(|thing| $crate::encoding::Field::append(thing, out));
             }
 
+            #[inline]
             fn read(
                 reader: &mut $crate::encoding::Reader,
                 what: &'static str,
@@ -182,10 +193,12 @@ integers!(u8, u16, u32, u64, u128, i32, i64);
 
 /// Encoded as one byte, 0 or 1.
 impl Field for bool {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         out.push(u8::from(*self));
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<bool, DecodeError> {
         match reader.read(what)? {
             0u8 => Ok(false),
@@ -207,11 +220,13 @@ impl Field for NonZeroU16 {
 
 /// Encoded as `u32 length | bytes`, and read as a slice of the body.
 impl Field for Bytes {
+    #[inline]
     fn append(&self, out: &mut Vec<u8>) {
         (self.len() as u32).append(out);
         out.extend_from_slice(self);
     }
 
+    #[inline]
     fn read(reader: &mut Reader, what: &'static str) -> Result<Bytes, DecodeError> {
         reader.run(what)
     }
