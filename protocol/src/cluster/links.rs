@@ -233,6 +233,17 @@ impl Links {
         }
     }
 
+    /// Returns the open link on which `message` can be sent to a shard now, and marks it as used. The caller then needs
+    /// no [`Links::send`], provided that it has executed all earlier actions.
+    #[inline]
+    pub fn use_link(&mut self, to: PeerShard, message: &PeerMessage, now: Instant) -> Option<Ticket> {
+        let route = self.routes.get_mut(&to)?;
+        let link =
+            route.link.filter(|link| self.open.get(*link).is_some_and(|link| message.since() <= link.version))?;
+        route.used = now;
+        Some(link)
+    }
+
     /// Records that `message` was dropped because the send queue of `link` was full.
     pub fn lost(&mut self, link: Ticket, message: &PeerMessage, now: Instant) {
         if let Some(peer) = self.open.get(link).map(|link| link.peer) {

@@ -13,6 +13,8 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::PeerMessage;
 
+use crate::output::{Output, Outputs};
+
 /// The shard that runs the control plane on every node.
 pub(crate) const CONTROL: ShardIndex = ShardIndex(0);
 /// Time between two checks of the links.
@@ -48,6 +50,22 @@ impl PeerLinks {
     #[inline]
     pub(crate) fn send(&mut self, to: PeerShard, epoch: u64, message: PeerMessage, now: Instant) {
         self.links.send(to, epoch, message, now, &mut self.actions);
+    }
+
+    /// Like [`PeerLinks::send`], but a message for an open link goes straight to `out`.
+    #[inline]
+    pub(crate) fn send_at_once(
+        &mut self,
+        to: PeerShard,
+        epoch: u64,
+        message: PeerMessage,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        match self.links.use_link(to, &message, now).filter(|_| self.actions.is_empty()) {
+            Some(link) => out.push(Output::Link(LinkAction::Say { link, epoch, message })),
+            None => self.send(to, epoch, message, now),
+        }
     }
 
     /// Sends `message` to the first shard of `node`.

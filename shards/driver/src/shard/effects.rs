@@ -44,12 +44,23 @@ impl Shard {
     }
 
     /// Performs all actions (effects) that the protocol core has requested. Repeats until they cause no further ones.
+    #[inline]
     pub(super) fn perform_all(&mut self, now: Now, out: &mut Outputs) {
+        if !self.effects.is_empty() || !self.follow_ups.is_empty() || self.peers.has_actions() {
+            self.perform_pending(now, out);
+        }
+    }
+
+    fn perform_pending(&mut self, now: Now, out: &mut Outputs) {
         loop {
-            let mut effects = core::mem::take(&mut self.effects);
-            effects.drain(..).for_each(|effect| self.perform(now, effect, out));
-            debug_assert!(self.effects.is_empty(), "invariant 1: the core was called while effects were performed");
-            self.effects = effects;
+            if !self.effects.is_empty() {
+                let mut effects = core::mem::take(&mut self.effects);
+                for effect in effects.drain(..) {
+                    self.perform(now, effect, out);
+                }
+                debug_assert!(self.effects.is_empty(), "invariant 1: the core was called while effects were performed");
+                self.effects = effects;
+            }
             if let Some(event) = self.follow_ups.pop_front() {
                 self.send_to_core(now, event);
             } else if !self.peers.has_actions() {
@@ -72,7 +83,7 @@ impl Shard {
             } if self.peers.links().version_of(to).is_some_and(|version| version < message.since()) => {
                 self.follow_ups.push_back(Event::PeerTooOld { ticket, peer: to });
             }
-            Effect::Send { to, epoch, message } => self.peers.send(to, epoch, message, now.instant),
+            Effect::Send { to, epoch, message } => self.peers.send_at_once(to, epoch, message, now.instant, out),
             Effect::Load { ticket, key } => self.load(ticket, &key),
             Effect::Scan { ticket, ranges, whole, keyspace } => {
                 self.scan(scan_of(ticket, &ranges, whole, None, keyspace))

@@ -61,7 +61,11 @@ impl Shard {
     /// Prefetches into the CPU cache the stored objects and the in-progress operations that these peer messages refer
     /// to.
     fn fetch_ahead_for(&self, messages: &[(Stamp, PeerMessage)]) {
-        let mut read = Expected::new(Purpose::Read);
+        if messages.len() < 2 {
+            return; // There is no other work that a prefetch could overlap with.
+        }
+        // Few fetches ask for the full object.
+        let mut read = Expected::new(Purpose::Digest);
         let mut merged = Expected::new(Purpose::Write);
         for (_, message) in messages {
             match message {
@@ -88,7 +92,7 @@ impl Shard {
             && let Some(answer) = self.answer_fetch(now, (from, stamp), (*ticket, key), *digest_only, cover)
         {
             let answer = PeerMessage::Fetched { ticket: *ticket, answer };
-            return self.peers.send(from, stamp.epoch, answer, now.instant);
+            return self.peers.send_at_once(from, stamp.epoch, answer, now.instant, out);
         }
         match message {
             PeerMessage::Gossip { gossip } => {

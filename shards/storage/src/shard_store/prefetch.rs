@@ -15,6 +15,8 @@ pub const FETCHED_TOGETHER_MAX: usize = 32;
 pub enum Purpose {
     /// The caller will only read the prefetched objects.
     Read,
+    /// The caller needs only the digests of the objects, which are usually cached.
+    Digest,
     /// The caller will overwrite the prefetched objects in memory, by merging in new versions or by replacing them.
     Write,
 }
@@ -44,6 +46,7 @@ impl ShardStore {
         core::hint::black_box(objects().filter(|object| object.is_unique()).count());
         match purpose {
             Purpose::Read => objects().for_each(|object| rondo_prefetch::for_read(&object[..])),
+            Purpose::Digest => objects().for_each(|object| rondo_prefetch::head_for_read(object)),
             Purpose::Write => objects().for_each(|object| rondo_prefetch::for_write(&object[..])),
         }
     }
