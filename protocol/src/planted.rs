@@ -235,6 +235,10 @@ pub enum Planted {
     EqualShares,
     /// Planted bug: one connection may have a thousand slow gets in progress, ahead of all other connections.
     NoFairShare,
+    /// Planted bug: only the gets of a deep pipeline are limited, and not below their usual least share.
+    NoBulkShare,
+    /// Planted bug: a get bypasses the overdue local disk although the disks of the peers are just as busy.
+    BusyDiskIsBypassed,
     /// Planted bug: each node gives a user the whole quota.
     QuotaForEachNode,
     /// Planted bug: a node counts only the demand of the nodes that it hears itself.

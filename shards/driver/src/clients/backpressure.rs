@@ -91,7 +91,7 @@ impl Connections {
 
     #[inline]
     pub(super) fn admission(&self) -> Admission {
-        Admission { is_under_pressure: self.is_under_pressure(), gets_max: self.fair_share.gets_max() }
+        Admission { is_under_pressure: self.is_under_pressure(), shares: self.fair_share.shares() }
     }
 
     /// Sends the reply to a command.

@@ -22,7 +22,7 @@ use rondo_protocol::wire::request::DataRequest;
 
 use super::accounts::AccountIndex;
 use super::codec::{Codec, Wish};
-use super::fair_share::ShareUse;
+use super::fair_share::{ShareUse, Shares};
 use super::label::ClientLabel;
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
 use super::stats::usage::Meter;
@@ -61,6 +61,8 @@ pub(super) struct Connection {
     pub(super) in_flight: usize,
     /// The number of gets in progress.
     pub(super) gets: usize,
+    /// The number of writes in progress.
+    pub(super) writes: usize,
     pub(super) share_use: ShareUse,
     /// The bytes held by the connection's requests in progress, and by the answers already collected for its unfinished
     /// batches.
@@ -91,12 +93,11 @@ pub(super) struct Connection {
 pub(super) struct Admission {
     /// True if the buffers of all connections together are nearly full.
     pub(super) is_under_pressure: bool,
-    /// The connection's [fair share](super::fair_share) of gets in progress.
-    pub(super) gets_max: usize,
+    pub(super) shares: Shares,
 }
 
 impl Admission {
-    const FREE: Admission = Admission { is_under_pressure: false, gets_max: usize::MAX };
+    const FREE: Admission = Admission { is_under_pressure: false, shares: Shares::FREE };
 }
 
 /// The items of a batch that have not been started yet.
@@ -131,6 +132,7 @@ impl Connection {
             rest: None,
             in_flight: 0,
             gets: 0,
+            writes: 0,
             share_use: ShareUse::default(),
             request_bytes: 0,
             answer_bytes: ANSWER_BYTES_FIRST,
@@ -151,7 +153,7 @@ impl Connection {
         let request_bytes = if self.rest.is_some() { 0 } else { self.request_bytes };
         self.in_flight < CONNECTION_IN_FLIGHT_MAX
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
-            && self.gets < self.share_use.gets_max(admission.gets_max)
+            && self.share_use.has_room(admission.shares, self.gets, self.writes)
             && (!admission.is_under_pressure || self.outgoing.is_empty())
     }
 

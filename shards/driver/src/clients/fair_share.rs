@@ -1,16 +1,22 @@
-//! Limits the gets in progress of each connection while gets are slow, so that a deep pipeline waits in its own socket.
+//! Limits the requests in progress of each connection while requests are slow, so that a deep pipeline waits in its own
+//! socket.
 //!
-//! The disk, the links and the peers all serve gets in the order of their arrival. One connection with a thousand gets
-//! in progress would make every other connection wait for all of them. A fixed low limit would cost a pipeline its
-//! throughput, so the limit follows the latency: it halves while gets are slow, and grows while they are not. It
-//! applies only while another connection is active, because otherwise no client gains from it.
+//! The core, the disk, the links and the peers all serve requests in the order of their arrival. One connection with a
+//! thousand requests in progress would make every other connection wait for all of them. A fixed low limit would cost a
+//! pipeline its throughput, so there are two limits that follow the latency. Each halves while requests are slow, and
+//! grows while they are not.
+//!
+//! The *share of gets* is the same for all connections. It applies while another connection is active, because
+//! otherwise no client gains from it.
 //!
 //! Equal shares are not enough. A program sends all its requests for a shard over one connection. Beside sixteen
 //! flooding connections it would get a seventeenth of the shard, and if it needs more, its backlog grows until its
 //! requests time out. It then has the deepest pipeline of all, so only its past tells it from the flood. A connection
-//! that has recently made do with few gets in progress is therefore *steady*:
+//! that has recently made do with few requests in progress is therefore *steady*:
 //! 1. It may have [`GETS_SHARE_STEADY`] gets in progress, whatever the share.
-//! 2. While it is active and the shard is crowded, the share of the others falls below its usual minimum.
+//! 2. While it is active, the *bulk share* limits the gets and writes of the connections that have had a deep pipeline
+//!    and are not steady. That share falls while requests queue and the shard is crowded, down to one request. All
+//!    floods together so keep about [`REQUESTS_CROWDED`] requests in progress, and take turns.
 //! 3. It stops being steady if it keeps reaching its limit for [`STEADY_FOR`].
 
 use core::time::Duration;
@@ -21,118 +27,167 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ticket::Ticket;
 
+use super::latencies::Latencies;
 use super::limits::{
-    GETS_CROWDED, GETS_SHARE_CROWDED, GETS_SHARE_MIN, GETS_SHARE_STEADY, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR,
-    SHARE_INTERVAL, STEADY_AFTER_GETS, STEADY_FOR,
+    GETS_SHARE_MIN, GETS_SHARE_STEADY, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR, REQUESTS_CROWDED, SHARE_INTERVAL,
+    STEADY_AFTER_REQUESTS, STEADY_FOR,
 };
+
+/// The limits on the requests in progress of a connection. At its limit, a connection goes on with its next answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Shares {
+    gets: usize,
+    /// The limit on gets and writes together, for a connection with a deep pipeline that is not steady.
+    bulk: usize,
+}
+
+impl Shares {
+    pub(super) const FREE: Shares = Shares { gets: CONNECTION_IN_FLIGHT_MAX, bulk: CONNECTION_IN_FLIGHT_MAX };
+}
 
 /// The recent use that one connection has made of its share.
 #[derive(Debug, Default)]
 pub(super) struct ShareUse {
-    /// The gets that it has started since its pipeline was last deep.
-    shallow_gets: u32,
+    /// The requests that it has started since its pipeline was last deep.
+    shallow_requests: u32,
     steady_until: Instant,
-    is_steady: bool,
+    standing: Standing,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Standing {
+    /// The connection is too young to be steady, and has had no deep pipeline.
+    #[default]
+    New,
+    Steady,
+    Bulk,
 }
 
 impl ShareUse {
-    /// The number of gets that this connection may have in progress, if others may have `share`.
+    /// True if the connection may start a request beside the `gets` and `writes` that it has in progress.
     #[inline]
-    pub(super) fn gets_max(&self, share: usize) -> usize {
-        if self.is_steady { share.max(GETS_SHARE_STEADY) } else { share }
+    pub(super) fn has_room(&self, shares: Shares, gets: usize, writes: usize) -> bool {
+        match self.standing {
+            Standing::New => gets < shares.gets,
+            Standing::Steady => gets < shares.gets.max(GETS_SHARE_STEADY),
+            Standing::Bulk => gets < shares.gets && gets + writes < shares.bulk,
+        }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct FairShare {
-    /// The gets that a connection may have in progress while it has a neighbour.
-    share: usize,
+    /// The shares while a connection has a neighbour, or a steady one.
+    contended: Shares,
+    /// The shares as of the latest request.
+    current: Shares,
     changed_at: Instant,
-    /// The sum of the latencies of the gets since `changed_at`, and their number.
-    latencies: Duration,
-    gets: u32,
+    gets: Latencies,
+    writes: Latencies,
     /// The connection that has started the latest request, and when.
     latest: Option<(Ticket, Instant)>,
     /// Until when at least two connections count as active.
     contended_until: Instant,
-    is_contended: bool,
     /// Until when a steady connection counts as active.
     steady_active_until: Instant,
 }
 
 impl Default for FairShare {
     fn default() -> FairShare {
-        let (never, share) = (Instant::default(), CONNECTION_IN_FLIGHT_MAX);
+        let never = Instant::default();
         FairShare {
-            share,
+            contended: Shares::FREE,
+            current: Shares::FREE,
             changed_at: never,
-            latencies: Duration::ZERO,
-            gets: 0,
+            gets: Latencies::default(),
+            writes: Latencies::default(),
             latest: None,
             contended_until: never,
-            is_contended: false,
             steady_active_until: never,
         }
     }
 }
 
 impl FairShare {
-    /// The number of gets in progress at which a connection starts no further request. Such a connection goes on with
-    /// its next answer.
     #[inline]
-    pub(super) fn gets_max(&self) -> usize {
-        if self.is_contended && !is_planted(Planted::NoFairShare) { self.share } else { CONNECTION_IN_FLIGHT_MAX }
+    pub(super) fn shares(&self) -> Shares {
+        self.current
     }
 
-    /// Records that `client` has started a request.
+    /// Records that `client` has started a request, and has `depth` in progress with it.
     #[inline]
-    pub(super) fn on_request(&mut self, client: Ticket, now: Instant) {
+    pub(super) fn on_request(&mut self, client: Ticket, usage: &mut ShareUse, depth: usize, now: Instant) {
         if let Some((other, at)) = self.latest.replace((client, now))
             && other != client
         {
             self.contended_until = at + NEIGHBOUR_ACTIVE_FOR;
         }
-        self.is_contended = now < self.contended_until;
-    }
-
-    /// Records that a connection has started a get, and has `gets` in progress with it.
-    #[inline]
-    pub(super) fn on_get_started(&mut self, usage: &mut ShareUse, gets: usize, now: Instant) {
-        let deep_from = if usage.is_steady { GETS_SHARE_STEADY } else { self.gets_max().min(GETS_SHARE_MIN) };
-        usage.shallow_gets = if gets < deep_from { usage.shallow_gets.saturating_add(1) } else { 0 };
-        if STEADY_AFTER_GETS <= usage.shallow_gets && !is_planted(Planted::EqualShares) {
+        let deep_from = match usage.standing {
+            Standing::New => GETS_SHARE_MIN,
+            Standing::Steady => GETS_SHARE_STEADY,
+            Standing::Bulk => self.current.bulk.min(GETS_SHARE_MIN),
+        };
+        usage.shallow_requests = if depth < deep_from { usage.shallow_requests.saturating_add(1) } else { 0 };
+        if STEADY_AFTER_REQUESTS <= usage.shallow_requests && !is_planted(Planted::EqualShares) {
             usage.steady_until = now + STEADY_FOR;
         }
-        usage.is_steady = now < usage.steady_until;
-        if usage.is_steady {
-            self.steady_active_until = now + NEIGHBOUR_ACTIVE_FOR;
+        if now < usage.steady_until {
+            (usage.standing, self.steady_active_until) = (Standing::Steady, now + NEIGHBOUR_ACTIVE_FOR);
+        } else if usage.standing == Standing::Steady || deep_from <= depth {
+            usage.standing = Standing::Bulk;
         }
+        self.current = self.shares_at(now);
     }
 
     /// Records the answer to a get.
     #[inline]
     pub(super) fn on_get(&mut self, timings: RequestTimings, now: Instant) {
-        self.latencies += timings.answered - timings.begun;
-        self.gets += 1;
-        if SHARE_INTERVAL <= now - self.changed_at {
-            self.share = self.next_share(now);
-            (self.latencies, self.gets, self.changed_at) = (Duration::ZERO, 0, now);
+        self.gets.add(timings);
+        self.adjust_if_due(now);
+    }
+
+    /// Records the answer to a write.
+    #[inline]
+    pub(super) fn on_write(&mut self, timings: RequestTimings, now: Instant) {
+        self.writes.add(timings);
+        self.adjust_if_due(now);
+    }
+
+    #[inline]
+    fn shares_at(&self, now: Instant) -> Shares {
+        let is_contended = now < self.contended_until && !is_planted(Planted::NoFairShare);
+        if is_contended { self.contended } else { Shares::FREE }
+    }
+
+    #[inline]
+    fn adjust_if_due(&mut self, now: Instant) {
+        if self.changed_at + SHARE_INTERVAL <= now {
+            self.adjust(now);
         }
     }
 
-    fn next_share(&self, now: Instant) -> usize {
-        let are_slow = GETS_SLOW_AFTER * self.gets <= self.latencies;
-        // By Little's law, the latencies of an interval divided by its length are the mean number of gets in progress.
-        let is_crowded = (now - self.changed_at) * GETS_CROWDED <= self.latencies;
-        if !are_slow {
-            (self.share + self.share.div_ceil(GETS_SHARE_MIN)).min(CONNECTION_IN_FLIGHT_MAX)
-        } else if GETS_SHARE_MIN < self.share {
-            (self.share / 2).max(GETS_SHARE_MIN)
-        } else if is_crowded && now < self.steady_active_until {
-            (self.share - 1).max(GETS_SHARE_CROWDED)
-        } else {
-            (self.share + 1).min(GETS_SHARE_MIN)
+    #[inline(never)]
+    fn adjust(&mut self, now: Instant) {
+        let Shares { gets, bulk } = &mut self.contended;
+        if let Some(mean) = self.gets.mean() {
+            *gets = next_share(*gets, GETS_SLOW_AFTER <= mean, GETS_SHARE_MIN);
         }
+        // By Little's law, the latencies of an interval divided by its length are the mean number in progress.
+        let latencies: Duration = self.gets.sum() + self.writes.sum();
+        let is_crowded = (now - self.changed_at) * REQUESTS_CROWDED <= latencies;
+        let are_queued = self.gets.are_queued() || self.writes.are_queued();
+        let is_protecting = now < self.steady_active_until && !is_planted(Planted::NoBulkShare);
+        *bulk = if is_protecting { next_share(*bulk, is_crowded && are_queued, 1) } else { Shares::FREE.bulk };
+        self.gets.end_interval(now);
+        self.writes.end_interval(now);
+        (self.changed_at, self.current) = (now, self.shares_at(now));
+    }
+}
+
+fn next_share(share: usize, is_too_large: bool, least: usize) -> usize {
+    match is_too_large {
+        true => (share / 2).max(least),
+        false => (share + share.div_ceil(GETS_SHARE_MIN)).min(CONNECTION_IN_FLIGHT_MAX),
     }
 }
 
@@ -141,56 +196,94 @@ mod tests {
     use super::*;
 
     const MILLI: Duration = Duration::from_millis(1);
+    const MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 
-    /// Runs one get a millisecond for each of `clients`, for half a second.
-    fn run(share: &mut FairShare, now: &mut Instant, clients: &[u64], latency: Duration) -> usize {
-        for _ in 0..500 {
-            *now = *now + MILLI;
-            for client in clients {
-                share.on_request(Ticket::from_u64(*client), *now);
-                share.on_get(RequestTimings { begun: *now, own_copy: *now, answered: *now + latency }, *now);
+    /// A shard, and its time.
+    #[derive(Default)]
+    struct Played(FairShare, Instant);
+
+    impl Played {
+        /// Runs one get a millisecond for each of `clients`, for half a second.
+        fn gets(&mut self, clients: &[u64], latency: Duration) -> Shares {
+            for _ in 0..500 {
+                self.1 = self.1 + MILLI;
+                for client in clients {
+                    self.0.on_request(Ticket::from_u64(*client), &mut ShareUse::default(), 1, self.1);
+                    self.0.on_get(self.timings(latency), self.1);
+                }
             }
+            self.0.shares()
         }
-        share.gets_max()
+
+        /// Runs `rate` writes a millisecond, for half a second.
+        fn writes(&mut self, rate: usize, latency: Duration) -> Shares {
+            for _ in 0..500 {
+                self.1 = self.1 + MILLI;
+                (0..rate).for_each(|_| self.0.on_write(self.timings(latency), self.1));
+            }
+            self.0.on_request(Ticket::from_u64(9), &mut ShareUse::default(), 1, self.1);
+            self.0.shares()
+        }
+
+        /// Starts one request a millisecond for `millis`, each as number `depth` in progress.
+        fn start(&mut self, usage: &mut ShareUse, depth: usize, millis: u32) -> Standing {
+            for _ in 0..millis {
+                self.1 = self.1 + MILLI;
+                self.0.on_request(Ticket::from_u64(1), usage, depth, self.1);
+            }
+            usage.standing
+        }
+
+        fn timings(&self, latency: Duration) -> RequestTimings {
+            RequestTimings { begun: self.1, own_copy: self.1, answered: self.1 + latency }
+        }
     }
 
     #[test]
-    fn the_limit_holds_only_while_gets_are_slow_and_another_connection_is_active() {
-        let (share, now) = (&mut FairShare::default(), &mut Instant(1));
-        assert_eq!(run(share, now, &[1], MILLI * 40), CONNECTION_IN_FLIGHT_MAX);
-        assert_eq!(run(share, now, &[1, 2], MILLI * 40), GETS_SHARE_MIN);
-        assert_eq!(run(share, now, &[1, 2], MILLI), CONNECTION_IN_FLIGHT_MAX);
-        assert_eq!(run(share, now, &[1, 2], MILLI * 40), GETS_SHARE_MIN);
-        (0..2).for_each(|_| _ = run(share, now, &[2], MILLI * 40));
-        assert_eq!(run(share, now, &[2], MILLI * 40), CONNECTION_IN_FLIGHT_MAX);
-    }
-
-    /// Starts one get a millisecond for `millis`, each as number `gets` in progress, and returns the connection's limit.
-    fn start_gets(share: &mut FairShare, usage: &mut ShareUse, now: &mut Instant, gets: usize, millis: u32) -> usize {
-        for _ in 0..millis {
-            *now = *now + MILLI;
-            share.on_get_started(usage, gets, *now);
-        }
-        usage.gets_max(GETS_SHARE_MIN)
+    fn the_share_of_gets_holds_only_while_they_are_slow_and_another_connection_is_active() {
+        let mut shard = Played::default();
+        assert_eq!(shard.gets(&[1], MILLI * 40).gets, MAX);
+        assert_eq!(shard.gets(&[1, 2], MILLI * 40).gets, GETS_SHARE_MIN);
+        assert_eq!(shard.gets(&[1, 2], MILLI).gets, MAX);
+        assert_eq!(shard.gets(&[1, 2], MILLI * 40).gets, GETS_SHARE_MIN);
+        (0..2).for_each(|_| _ = shard.gets(&[2], MILLI * 40));
+        assert_eq!(shard.gets(&[2], MILLI * 40).gets, MAX);
     }
 
     #[test]
     fn a_connection_is_steady_from_a_shallow_past_until_it_keeps_reaching_its_limit() {
-        let (share, usage, now) = (&mut FairShare::default(), &mut ShareUse::default(), &mut Instant(1));
-        assert_eq!(start_gets(share, usage, now, GETS_SHARE_MIN, 1000), GETS_SHARE_MIN);
-        assert_eq!(start_gets(share, usage, now, GETS_SHARE_MIN - 1, STEADY_AFTER_GETS), GETS_SHARE_STEADY);
-        assert_eq!(start_gets(share, usage, now, GETS_SHARE_STEADY - 1, 10_000), GETS_SHARE_STEADY);
-        assert_eq!(start_gets(share, usage, now, GETS_SHARE_STEADY, 1000), GETS_SHARE_STEADY);
-        assert_eq!(start_gets(share, usage, now, GETS_SHARE_STEADY, 10_000), GETS_SHARE_MIN);
+        let (mut shard, usage) = (Played::default(), &mut ShareUse::default());
+        assert_eq!(shard.start(usage, GETS_SHARE_MIN - 1, STEADY_AFTER_REQUESTS - 1), Standing::New);
+        assert_eq!(shard.start(usage, GETS_SHARE_MIN, 1000), Standing::Bulk);
+        assert_eq!(shard.start(usage, GETS_SHARE_MIN - 1, STEADY_AFTER_REQUESTS), Standing::Steady);
+        assert_eq!(shard.start(usage, GETS_SHARE_STEADY - 1, 10_000), Standing::Steady);
+        assert_eq!(shard.start(usage, GETS_SHARE_STEADY, 1000), Standing::Steady);
+        assert_eq!(shard.start(usage, GETS_SHARE_STEADY, 10_000), Standing::Bulk);
     }
 
     #[test]
-    fn only_a_steady_neighbour_on_a_crowded_shard_lowers_the_share_below_its_minimum() {
-        let (share, usage, now) = (&mut FairShare::default(), &mut ShareUse::default(), &mut Instant(1));
-        assert_eq!(run(share, now, &[1, 2], MILLI * 40), GETS_SHARE_MIN);
-        start_gets(share, usage, now, 1, STEADY_AFTER_GETS);
-        assert_eq!(run(share, now, &[1, 2], MILLI * 40), GETS_SHARE_CROWDED);
-        start_gets(share, usage, now, 1, 1);
-        assert_eq!(run(share, now, &[1, 2], MILLI * 10), GETS_SHARE_MIN, "20 gets in progress are no crowd");
+    fn only_a_queue_on_a_crowded_shard_with_a_steady_connection_lowers_the_bulk_share() {
+        let (mut shard, usage) = (Played::default(), &mut ShareUse::default());
+        let mut beside_steady = |shard: &mut Played, rate, latency| {
+            shard.start(usage, 1, STEADY_AFTER_REQUESTS);
+            shard.writes(rate, latency).bulk
+        };
+        assert_eq!(beside_steady(&mut shard, 10, MILLI * 8), MAX, "the disk is slow, but nothing queues");
+        assert_eq!(beside_steady(&mut shard, 10, MILLI * 20), 1);
+        shard.writes(1, MILLI);
+        assert_eq!(beside_steady(&mut shard, 1, MILLI * 10), MAX, "ten writes in progress are no crowd");
+        assert_eq!(beside_steady(&mut shard, 10, MILLI * 10), 1);
+        (0..2).for_each(|_| _ = shard.writes(10, MILLI * 10));
+        assert_eq!(shard.gets(&[2, 3], MILLI * 40).bulk, MAX, "the steady connection has left");
+    }
+
+    #[test]
+    fn the_bulk_share_spares_new_and_steady_connections() {
+        let shares = Shares { gets: GETS_SHARE_MIN, bulk: 1 };
+        let has_room =
+            |standing, gets, writes| ShareUse { standing, ..ShareUse::default() }.has_room(shares, gets, writes);
+        assert!(has_room(Standing::Bulk, 0, 0) && !has_room(Standing::Bulk, 0, 1) && !has_room(Standing::Bulk, 1, 0));
+        assert!(has_room(Standing::New, GETS_SHARE_MIN - 1, 0) && !has_room(Standing::New, GETS_SHARE_MIN, 0));
+        assert!(has_room(Standing::Steady, GETS_SHARE_STEADY - 1, 100));
     }
 }

@@ -57,17 +57,20 @@ pub const TURN_REQUESTS_MAX: usize = 256;
 /// Gets are slow for the fair share of connections if they take this long on average, from their start to their answer.
 /// The wait before the start and the tail then still fit into the objective of 10 ms.
 pub const GETS_SLOW_AFTER: Duration = Duration::from_millis(2);
-/// The least share of a connection, unless the shard is crowded. Batches of this size are already efficient.
+/// The least share of gets of a connection. Batches of this size are already efficient. A connection with this many
+/// requests in progress has a deep pipeline.
 pub const GETS_SHARE_MIN: usize = 16;
-/// A shard with this many gets in progress is crowded. They keep a device busy, so more of them only wait.
-pub const GETS_CROWDED: u32 = 64;
-/// The least share on a crowded shard that has a steady connection.
-pub const GETS_SHARE_CROWDED: usize = 4;
-/// The least share of a steady connection. It equals the crowd, so that the connection can get half of the shard.
-pub const GETS_SHARE_STEADY: usize = GETS_CROWDED as usize;
-/// A connection is steady once it has started this many gets in a row without a deep pipeline. A pipeline that is
+/// The least share of gets of a steady connection. This many keep a device busy.
+pub const GETS_SHARE_STEADY: usize = 64;
+/// A shard with this many requests in progress is crowded: cold gets or puts of this number are about 2 ms of work.
+pub const REQUESTS_CROWDED: u32 = 16;
+/// Requests count as queued if their mean latency exceeds twice that of the fastest recent one by this much.
+pub const QUEUED_AFTER: Duration = Duration::from_millis(1);
+/// The fastest request counts as recent for at least this long, and at most twice as long.
+pub const FASTEST_KEPT_FOR: Duration = Duration::from_secs(5);
+/// A connection is steady once it has started this many requests in a row without a deep pipeline. A pipeline that is
 /// refilled in batches starts fewer.
-pub const STEADY_AFTER_GETS: u32 = 2 * GETS_SHARE_STEADY as u32;
+pub const STEADY_AFTER_REQUESTS: u32 = 2 * GETS_SHARE_STEADY as u32;
 /// How long a connection stays steady after that. It outlasts the backlog of a stall, or of a flood's beginning.
 pub const STEADY_FOR: Duration = Duration::from_secs(5);
 /// The time between two changes of a connection's share. It falls from its maximum to its minimum in 30 ms, and takes
@@ -125,7 +128,7 @@ pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 /// Maximum bytes of a Redis connection's queued operations that are not sent yet. Equal to the size of two socket
 /// reads.
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
-/// Size of a buffer that holds the keys of consecutive `SET` commands, in bytes: enough for a typical pipeline.
+/// Size of a buffer that holds the keys of consecutive gets or `SET` commands, in bytes: enough for a typical pipeline.
 pub const KEY_ARENA_BYTES: usize = 512;
 /// Maximum number of Redis operations on one key that are combined into one request. The value matches the fairness
 /// limit: the number of requests that a connection may start before others are served.

@@ -31,6 +31,7 @@ mod gets;
 mod greeting;
 mod held_replies;
 mod label;
+mod latencies;
 mod limiter;
 pub mod limits;
 mod lone_gets;

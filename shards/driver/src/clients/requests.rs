@@ -165,11 +165,9 @@ impl Connections {
     fn count_request(&mut self, client: Ticket, call: Ticket, item: u16) -> Origin {
         if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
             connection.in_flight += 1;
-            self.fair_share.on_request(client, call.arrived);
-            if call.asked == RequestKind::Get {
-                connection.gets += 1;
-                self.fair_share.on_get_started(&mut connection.share_use, connection.gets, call.arrived);
-            }
+            *if call.asked == RequestKind::Get { &mut connection.gets } else { &mut connection.writes } += 1;
+            let depth = connection.gets + connection.writes;
+            self.fair_share.on_request(client, &mut connection.share_use, depth, call.arrived);
         }
         Destination { home: self.shard, call, item }.to_origin()
     }
@@ -208,7 +206,10 @@ impl Connections {
         let reply = if has_room { reply } else { busy() };
         if let Some(connection) = &mut connection {
             connection.in_flight -= 1;
-            if call.asked == RequestKind::Get && is_over_quota {
+            if call.asked != RequestKind::Get {
+                connection.writes -= 1;
+                self.fair_share.on_write(timings, now);
+            } else if is_over_quota {
                 connection.gets -= 1;
             } else if call.asked == RequestKind::Get {
                 connection.note_found(bytes);
