@@ -53,6 +53,14 @@ impl<'a> KeyRef<'a> {
     pub fn to_owned(self) -> ObjectKey {
         ObjectKey { token: self.token, routed: Bytes::copy_from_slice(self.routed) }
     }
+
+    /// Copies the key into the free capacity of `arena`. The copy keeps the whole allocation alive.
+    #[inline]
+    pub fn copied_to(self, arena: &mut BytesMut) -> ObjectKey {
+        arena.clear();
+        arena.extend_from_slice(self.routed);
+        ObjectKey { token: self.token, routed: arena.split().freeze() }
+    }
 }
 
 /// The full key of an object: keyspace and key in one buffer (the routed form), with their token.
@@ -96,9 +104,7 @@ impl ObjectKey {
 
     /// Copies the key into `arena`, so that it does not keep a larger buffer alive.
     pub(crate) fn copied_to(&self, arena: &mut BytesMut) -> ObjectKey {
-        arena.clear();
-        arena.extend_from_slice(&self.routed);
-        ObjectKey { token: self.token, routed: arena.split().freeze() }
+        self.borrowed().copied_to(arena)
     }
 
     /// Copies the key into its own allocation, so that a long-running operation does not keep a larger buffer alive.
@@ -148,6 +154,7 @@ fn is_routed(routed: &[u8]) -> bool {
     key_bytes.is_some_and(|key_bytes| are_lengths_valid(keyspace_bytes, key_bytes))
 }
 
+#[inline]
 fn are_lengths_valid(keyspace_bytes: usize, key_bytes: usize) -> bool {
     (1..=KEYSPACE_NAME_BYTES_MAX).contains(&keyspace_bytes) && (1..=KEY_BYTES_MAX).contains(&key_bytes)
 }

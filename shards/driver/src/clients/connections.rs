@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use rondo_protocol::ClientRequest;
 use rondo_protocol::hot_keys::HotKeys;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
@@ -56,7 +57,9 @@ pub(super) struct Connections {
     pub(super) held: Vec<Ticket>,
     /// Gets that the fast path has decoded but could not answer from memory. They are run as regular requests, which
     /// [`Connections::next_binary`] returns one at a time. The queue never holds more than one batch of decoded gets.
-    pub(super) begun: VecDeque<ClientWork>,
+    pub(super) begun: VecDeque<ClientRequest>,
+    /// The buffer that holds the keys of these gets, which spares each of them two allocations.
+    pub(super) key_arena: BytesMut,
     /// Replies whose latency is not recorded yet.
     pub(super) answered: Vec<Answered>,
     pub(super) answers: ReplyCounters,
@@ -115,6 +118,7 @@ impl Connections {
             listed: Vec::new(),
             held: Vec::new(),
             begun: VecDeque::new(),
+            key_arena: BytesMut::new(),
             answered: Vec::new(),
             answers: ReplyCounters::default(),
             unflushed: 0,
@@ -202,8 +206,8 @@ impl Connections {
     #[inline]
     pub(super) fn next_binary(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         loop {
-            if let Some(asked) = self.begun.pop_front() {
-                return Some(asked);
+            if let Some(request) = self.begun.pop_front() {
+                return Some(ClientWork::Request(request));
             }
             let admission = self.admission();
             let connection = self.all.get_mut(client)?;

@@ -5,7 +5,7 @@
 
 use core::sync::atomic::AtomicU32;
 
-use bytes::Buf;
+use bytes::{Buf, BytesMut};
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;
 use rondo_protocol::ring::{KeyRef, Token};
@@ -16,9 +16,8 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{GetFrame, HEADER_BYTES};
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-use super::binary::{Command, Received};
 use super::calls::{RequestKind, found_bytes};
-use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, TURN_REQUESTS_MAX};
+use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, KEY_ARENA_BYTES, TURN_REQUESTS_MAX};
 use super::stats::answers::KeyspacePlace;
 use super::{Answered, Connections};
 
@@ -110,20 +109,16 @@ impl Connections {
                     break;
                 }
                 (taken, taken_bytes) = (taken + 1, taken_bytes + get.bytes);
-                let request = DataRequest::Get { key: get.key.to_owned(), options: get.options };
-                let (request_id, bytes) = (get.request_id, get.bytes - HEADER_BYTES);
-                let received = Received { request_id, bytes, command: Command::Request(request) };
-                let asked = self.handle(client, received, now.instant);
-                let is_passed_on = asked.is_some() && self.is_elsewhere(get.key.token());
-                self.begun.extend(asked);
-                if is_passed_on {
-                    awaits_other_shard = true;
-                    continue;
+                if self.key_arena.capacity() < get.key.routed().len() {
+                    self.key_arena = BytesMut::with_capacity(KEY_ARENA_BYTES);
                 }
-                // Stop decoding gets here. This get becomes a request on this shard, and may immediately produce a
-                // large answer. The next get must wait for that answer.
-                is_cut = true;
-                break;
+                let request = DataRequest::Get { key: get.key.copied_to(&mut self.key_arena), options: get.options };
+                let frame = (client, get.request_id, get.bytes - HEADER_BYTES);
+                if let Some(request) = self.begin_request(frame, request, now.instant) {
+                    awaits_other_shard |= self.is_elsewhere(get.key.token());
+                    self.begun.push_back(request);
+                }
+                continue;
             };
             if connection.outgoing.capacity() == 0 {
                 *connection.outgoing.end() = self.spare.pop().unwrap_or_default();
@@ -143,7 +138,7 @@ impl Connections {
             answered += 1;
         }
         self.note_gets(place, answered, now);
-        self.turn.lookahead.note_batch(taken - usize::from(is_cut && C::BEGINS_REQUESTS), is_cut);
+        self.turn.lookahead.note_batch(taken, is_cut);
         self.turn.begun += taken;
         keys.clear();
         self.routed_keys = keys;

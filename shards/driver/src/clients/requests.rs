@@ -30,10 +30,7 @@ impl Connections {
                 self.refuse_opcode(client, request_id, Opcode::WatchGet, now);
             }
             Command::Request(request) => {
-                let place = (self.answers.place_of(request.key().keyspace()), request.key().token());
-                let call =
-                    self.register(Call::new((client, request_id), RequestKind::of(&request), place, bytes, now))?;
-                return self.dispatch(client, call, 0, request, now).map(ClientWork::Request);
+                return self.begin_request((client, request_id, bytes), request, now).map(ClientWork::Request);
             }
             Command::Batch(BatchRequest { kind, items, .. }) => {
                 let first = items.iter().flatten().next().map(DataRequest::key);
@@ -54,6 +51,19 @@ impl Connections {
             Command::Invalid(error) => self.reply(client, request_id, &Reply::Error(&error), now),
         }
         None
+    }
+
+    /// Registers the call of a frame of `bytes` bytes that holds one request, and returns the request to carry out.
+    #[inline]
+    pub(super) fn begin_request(
+        &mut self,
+        (client, request_id, bytes): (Ticket, u32, usize),
+        request: DataRequest,
+        now: Instant,
+    ) -> Option<ClientRequest> {
+        let place = (self.answers.place_of(request.key().keyspace()), request.key().token());
+        let call = self.register(Call::new((client, request_id), RequestKind::of(&request), place, bytes, now))?;
+        self.dispatch(client, call, 0, request, now)
     }
 
     /// Starts a key listing as a batch with one request per shard.
@@ -125,6 +135,7 @@ impl Connections {
 
     /// Starts tracking a client's request or batch, and returns its ID. If the shard's memory limit for requests is
     /// reached, replies with `Busy` instead and returns `None`.
+    #[inline]
     pub(super) fn register(&mut self, call: Call) -> Option<Ticket> {
         let has_room = self.has_request_room(call.asked, call.bytes);
         let connection = self.all.get_mut(call.client)?;
@@ -147,6 +158,7 @@ impl Connections {
     }
 
     /// Builds the request to send to the shard that owns the key, and counts it as in progress.
+    #[inline]
     pub(super) fn dispatch(
         &mut self,
         client: Ticket,
@@ -211,7 +223,7 @@ impl Connections {
                 self.fair_share.on_write(timings, now);
             } else if is_over_quota {
                 connection.gets -= 1;
-            } else if call.asked == RequestKind::Get {
+            } else {
                 connection.note_found(bytes);
                 self.fair_share.on_get(timings, now);
                 let limiter = self.accounts.get_mut(connection.account).limiter.as_mut();
