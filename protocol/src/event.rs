@@ -182,3 +182,13 @@ pub enum LoadResult {
     /// The store cannot read the key at present.
     Unreadable,
 }
+
+/// An object that the shard has in memory, and that no loss has put in doubt.
+#[derive(Clone, Debug)]
+pub struct OwnCopy {
+    pub object: EncodedObject,
+    /// The log record that wrote the object. It need not be durable.
+    pub lsn: Lsn,
+    /// The value of [`EncodedObject::digest`], which the shard caches.
+    pub digest: u64,
+}

@@ -21,7 +21,7 @@ use crate::coordinator::shedding::Shedding;
 use crate::coordinator::stop_notice::StopNotice;
 use crate::coordinator::{answers, flow, forward, key_inspection, key_list, register, wake, write_back};
 use crate::effect::{Effect, Effects};
-use crate::event::{ClientRequest, Event, LoadResult};
+use crate::event::{ClientRequest, Event, LoadResult, OwnCopy};
 use crate::hot_keys::HotKeys;
 use crate::key_list::replica as held_keys;
 use crate::key_list::scan::KeyAsker;
@@ -50,6 +50,7 @@ use crate::{coordinator, repair, replica};
 
 pub use crate::boot::Boot;
 pub use crate::coordinator::counted_cover::CountedCover;
+pub use crate::coordinator::own_read::OwnRead;
 
 #[derive(Debug)]
 pub struct ShardCore {
@@ -105,7 +106,7 @@ impl ShardCore {
         let cx = &mut Context { now, state: &mut self.state, effects };
         let operations = &mut self.operations;
         match event {
-            Event::Request(request) => coordinator::request(*request, operations, cx),
+            Event::Request(request) => coordinator::request(*request, None, operations, cx),
             Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
             Event::Changes(request) => crate::watch::begin(*request, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
@@ -163,11 +164,12 @@ impl ShardCore {
         finish_event(operations, cx);
     }
 
-    /// Handles a client's request directly, without wrapping it in an [`Event`].
-    pub fn request(&mut self, now: Now, request: ClientRequest, effects: &mut Effects) {
+    /// Handles a client's request directly, without wrapping it in an [`Event`]. For a get, `own` may supply the key's
+    /// object from memory, so that no load is needed.
+    pub fn request(&mut self, now: Now, request: ClientRequest, own: Option<OwnCopy>, effects: &mut Effects) {
         let now = self.state.clock_skew.credible(now);
         let cx = &mut Context { now, state: &mut self.state, effects };
-        coordinator::request(request, &mut self.operations, cx);
+        coordinator::request(request, own, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
 

@@ -17,13 +17,9 @@ use crate::wire::reply::Refusal;
 
 /// Delivers what the store holds for a key.
 #[inline]
-pub(crate) fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn loaded(ticket: Ticket, found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.late.on_loaded();
-    if let LoadResult::Object { object, .. } = &found
-        && object.purge_at().is_some_and(|purge_at| cx.state.members.view().is_gone(purge_at))
-    {
-        found = LoadResult::Nothing;
-    }
+    let found = cx.unless_purged(found);
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Get(get)) => get.loaded(ticket, found, cx),
         Some(Operation::ServeFetch(serve)) => serve.loaded(ticket, found, cx),

@@ -21,6 +21,7 @@ use super::shedding::Shedding;
 use super::stop_notice::StopNotice;
 use super::write_back::operation::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
+use crate::event::LoadResult;
 use crate::hot_keys::HotKeys;
 use crate::key_list::messages::KeyAnswer;
 use crate::limits::{BUSY_RETRY_AFTER, HEDGE_DELAY_MIN};
@@ -159,6 +160,16 @@ impl Context<'_> {
     pub(crate) fn load(&mut self, ticket: Ticket, key: &ObjectKey) {
         self.state.late.on_load(self.now.instant);
         self.effects.push(Effect::Load { ticket, key: key.clone() });
+    }
+
+    /// Returns `found`, or nothing if it is a deleted or expired object that a sweep has purged.
+    #[inline]
+    pub(crate) fn unless_purged(&self, found: LoadResult) -> LoadResult {
+        let is_gone = |purge_at| self.state.members.view().is_gone(purge_at);
+        match &found {
+            LoadResult::Object { object, .. } if object.purge_at().is_some_and(is_gone) => LoadResult::Nothing,
+            LoadResult::Object { .. } | LoadResult::Nothing | LoadResult::Lost | LoadResult::Unreadable => found,
+        }
     }
 
     /// Requests a scan of `ranges` in the local store. The result goes to the operation identified by `ticket`.

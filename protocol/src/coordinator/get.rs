@@ -10,9 +10,10 @@
 //! The get replies once R replicas (the read quorum) agree and one of them has sent the full object. If replicas are
 //! slow, it asks the remaining ones too (hedging). It is refused if too few replicas are left to form the quorum.
 //!
-//! The local copy is read first unless its disk is overdue, and counts as an answer once it is durable. In a sloppy quorum, fallback nodes are
-//! asked in place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets
-//! of one key can share an answer: see [`super::sharing`].
+//! The local copy is the full one unless its disk is far later than those of the peers ([`asking`]). It counts as an
+//! answer once it is durable. In a sloppy quorum, fallback nodes are asked in place of failed replicas: they contribute
+//! versions, but cannot prove that a key is absent. Concurrent gets of one key can share an answer: see
+//! [`super::sharing`].
 //!
 //! A replica that would have to read its copy from the disk may answer that it has nothing new instead: see [`cover`].
 //!
@@ -28,6 +29,7 @@ use super::in_flight::{InFlight, Operation};
 use super::plan::Plan;
 use super::replica_set::ReplicaSet;
 use super::requester::Requester;
+use crate::event::OwnCopy;
 use crate::limits::KEY_COPIED_AFTER;
 use crate::planted::{Planted, is_planted};
 use crate::ring::ObjectKey;
@@ -36,8 +38,14 @@ use cover::Covers;
 use operation::{Get, Hedge};
 
 /// Starts a get whose replicas, quorum and deadline are already selected. If a get of the same key is in progress and
-/// can share its answer, the new get joins that one instead.
-pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations: &mut InFlight, cx: &mut Context<'_>) {
+/// can share its answer, the new get joins that one instead. `own` is the local copy, if it is known already.
+pub(crate) fn start(
+    requester: Requester,
+    (key, own): (ObjectKey, Option<OwnCopy>),
+    plan: Plan,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
     if !plan.is_possible(cx) {
         return cx.refuse(requester, Refusal::NotEnoughReplicas);
     }
@@ -55,7 +63,6 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
     let may_hedge = 1 < plan.quorum.replicas().count() && !is_planted(Planted::NoHedge);
     let delay = if may_hedge { cx.state.late.hedging.delay() } else { KEY_COPIED_AFTER };
     let wake = plan.deadline.min(cx.now.instant + delay);
-    cx.state.late.forget_old_loads(cx.now.instant);
     let get = Get {
         requester,
         joined: Vec::new(),
@@ -76,12 +83,14 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         refusal: Refusal::NotEnoughReplicas,
         other_epoch: ReplicaSet::NONE,
         covers: Covers::default(),
+        bypasses_own: false,
     };
     let ticket = operations.insert(Operation::Get(get), Some(wake));
-    if let Some(Operation::Get(get)) = operations.get_mut(ticket) {
-        cx.state.sharing.note(&get.key, ticket);
-        get.covers.is_starting = true;
-        get.ask_enough(ticket, cx);
-        get.covers.is_starting = false;
+    let Some(Operation::Get(get)) = operations.get_mut(ticket) else { return };
+    cx.state.sharing.note(&get.key, ticket);
+    get.begin_asking(own, ticket, cx);
+    if get.plan.quorum.is_reached() {
+        let progress = get.advance(ticket, cx);
+        operations.settle(ticket, progress);
     }
 }

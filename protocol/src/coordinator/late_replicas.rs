@@ -24,6 +24,8 @@ pub(crate) struct LateReplicas {
     pub(crate) hedging: HedgePolicy,
     /// The unanswered loads of the local store.
     own: Lateness,
+    /// The moving average of the latencies of the gets that have read the peers' disks instead of the local one.
+    bypass_latency: Duration,
     /// Sorted by peer.
     peers: Vec<Peer>,
 }
@@ -39,7 +41,8 @@ struct Peer {
 
 impl Default for LateReplicas {
     fn default() -> LateReplicas {
-        LateReplicas { hedging: HedgePolicy::for_coordinator(), own: Lateness::default(), peers: Vec::new() }
+        let (hedging, own) = (HedgePolicy::for_coordinator(), Lateness::default());
+        LateReplicas { hedging, own, bypass_latency: Duration::ZERO, peers: Vec::new() }
     }
 }
 
@@ -106,6 +109,16 @@ impl LateReplicas {
     #[inline]
     pub(crate) fn forget_old_loads(&mut self, now: Instant) {
         self.own.forget_before(Instant(now.0.saturating_sub(OWN_DISK_AVOIDED_MAX.as_nanos() as u64)));
+    }
+
+    /// True if a get may read the disks of two peers instead of the overdue local one. The additional read pays if the
+    /// local disk takes more than twice as long as such gets. Otherwise it costs a hedge, and updates their latency.
+    pub(crate) fn may_bypass_own_disk(&mut self, now: Instant) -> bool {
+        2 * self.bypass_latency < self.own.overdue_by(now, Duration::ZERO) || self.hedging.spend()
+    }
+
+    pub(crate) fn on_own_disk_bypassed(&mut self, latency: Duration) {
+        self.bypass_latency = (3 * self.bypass_latency + latency) / 4;
     }
 
     #[inline]

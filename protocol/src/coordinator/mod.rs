@@ -36,7 +36,7 @@ pub(crate) mod write_back;
 
 use crate::access::GuardedAction;
 use crate::deadline::Deadline;
-use crate::event::ClientRequest;
+use crate::event::{ClientRequest, OwnCopy};
 use crate::limits::{REQUESTS_IN_FLIGHT_MAX, VALUE_BYTES_MAX};
 use crate::now::Instant;
 use crate::replica::peer_request::PeerRequest;
@@ -51,8 +51,9 @@ use plan::{Access, Plan};
 use put::operation::WhenStuck;
 use requester::Requester;
 
-/// Starts a client's request.
-pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
+/// Starts a client's request. `own` is the local copy of a get's key, if the caller has it.
+#[inline]
+pub(crate) fn request(request: ClientRequest, own: Option<OwnCopy>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let ClientRequest { origin, principal, arrived, request } = request;
     let stats = &mut cx.state.stats;
     stats.in_flight += 1;
@@ -70,6 +71,10 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
         cx.state.hot_keys.count(request.key().borrowed(), cx.now.instant);
     }
     match request {
+        DataRequest::Get { key, options } => match admit(arrived, (&key, &options), Access::Read, operations, cx) {
+            Ok(plan) => start_get(Requester::Client(origin), (key, own), plan, operations, cx),
+            Err(refusal) => cx.refuse(Requester::Client(origin), refusal),
+        },
         DataRequest::WatchGet { key, options } => begin_watch_get(origin, arrived, (key, options), operations, cx),
         request => arrive(Requester::Client(origin), arrived, request, operations, cx),
     }
@@ -179,7 +184,7 @@ fn arrive(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    let plan = match admit(arrived, &request, operations, cx) {
+    let plan = match admit_request(arrived, &request, operations, cx) {
         Ok(plan) => plan,
         Err(refusal) => return cx.refuse(requester, refusal),
     };
@@ -202,7 +207,7 @@ fn begin(
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    match admit(arrived, &request, operations, cx) {
+    match admit_request(arrived, &request, operations, cx) {
         Ok(plan) => dispatch(requester, request, plan, operations, cx),
         Err(refusal) => cx.refuse(requester, refusal),
     }
@@ -217,16 +222,13 @@ fn dispatch(requester: Requester, request: DataRequest, plan: Plan, operations: 
     if let DataRequest::ListKeys { from, prefix, keys_max, .. } = request {
         return key_list::start(requester, (&from, prefix, keys_max), &plan, operations, cx);
     }
-    let takes_any_copy = matches!(request, DataRequest::Get { .. }) && plan.options.takes_any_copy;
-    if plan.policy == ConflictPolicy::Register && !takes_any_copy {
-        return register::start(requester, request, plan, operations, cx);
-    }
     match request {
+        DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => {
+            start_get(requester, (key, None), plan, operations, cx);
+        }
+        _ if plan.policy == ConflictPolicy::Register => register::start(requester, request, plan, operations, cx),
         DataRequest::Change { .. } | DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => {
             cx.refuse(requester, Refusal::OtherPolicy);
-        }
-        DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => {
-            get::start(requester, key, plan, operations, cx);
         }
         DataRequest::Put { .. } | DataRequest::Delete { .. } if plan.me.is_none() => {
             forward::start(requester, request, plan, operations, cx);
@@ -237,11 +239,30 @@ fn dispatch(requester: Requester, request: DataRequest, plan: Plan, operations: 
     }
 }
 
-/// Selects the replicas, quorum and deadline of a request, or refuses the request before any work is done.
-fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Context<'_>) -> Result<Plan, Refusal> {
-    if cx.state.is_stopping {
-        return Err(Refusal::Stopping);
+/// Passes a planned get to the module for the policy of its keyspace.
+#[inline]
+fn start_get(
+    requester: Requester,
+    (key, own): (ObjectKey, Option<OwnCopy>),
+    plan: Plan,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    if plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy {
+        register::start(requester, DataRequest::Get { key, options: plan.options }, plan, operations, cx);
+    } else {
+        get::start(requester, (key, own), plan, operations, cx);
     }
+}
+
+/// Like [`admit`], for a request of any kind.
+#[inline]
+fn admit_request(
+    arrived: Instant,
+    request: &DataRequest,
+    operations: &InFlight,
+    cx: &Context<'_>,
+) -> Result<Plan, Refusal> {
     let (access, value_bytes) = match request {
         DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => (Access::Read, 0),
         DataRequest::Put { value, .. } => (Access::Write, value.len()),
@@ -251,10 +272,28 @@ fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Co
         DataRequest::Edit { .. } => (Access::Write, 0),
         DataRequest::Delete { .. } => (Access::Write, 0),
     };
-    let plan = Plan::new(request.key().borrowed(), access, *request.options(), arrived, cx.state, cx.now)?;
-    if VALUE_BYTES_MAX < value_bytes {
-        return Err(Refusal::ValueTooLarge);
+    match admit(arrived, (request.key(), request.options()), access, operations, cx) {
+        // No later attempt can succeed, so this refusal precedes those that pass.
+        Ok(_) | Err(Refusal::DeadlinePassed | Refusal::Busy) if VALUE_BYTES_MAX < value_bytes => {
+            Err(Refusal::ValueTooLarge)
+        }
+        admitted => admitted,
     }
+}
+
+/// Selects the replicas, quorum and deadline of a request, or refuses the request before any work is done.
+#[inline]
+fn admit(
+    arrived: Instant,
+    (key, options): (&ObjectKey, &RequestOptions),
+    access: Access,
+    operations: &InFlight,
+    cx: &Context<'_>,
+) -> Result<Plan, Refusal> {
+    if cx.state.is_stopping {
+        return Err(Refusal::Stopping);
+    }
+    let plan = Plan::new(key.borrowed(), access, *options, arrived, cx.state, cx.now)?;
     if plan.deadline <= cx.now.instant {
         return Err(Refusal::DeadlinePassed);
     }

@@ -26,8 +26,8 @@
 //! 4. A replica does not answer in a wounded range, unless the key has no other replica (checker `acknowledged`).
 //! 5. A returned object has only values that never expire. Tombstones and expiry are left to the ordinary path, which
 //!    applies the clock and the horizon of tombstone expiry (checkers `expiry` and `deleted`).
-//! 6. A get reads a register here only if it accepts any copy. All other gets of registers stay linearizable (checkers
-//!    `versions` and `linearizable`).
+//! 6. A get reads a register here only if it accepts any copy, or if this replica is the only one and votes. It is then
+//!    a majority by itself, so the get is linearizable (checkers `versions` and `linearizable`).
 //!
 //! The comparison with a `Plan` also asserts 4 and 6 for gets. The driver's `copy_in_memory` asserts 3 and 5.
 
@@ -47,57 +47,59 @@ use crate::wire::reply::Receipt;
 use crate::wire::request::RequestOptions;
 use core::time::Duration;
 
+/// What the local copy can do for a get.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OwnRead {
+    /// The copy alone answers the get. A linearizable get is that of a register with only this replica.
+    Suffices { receipt: Receipt, is_linearizable: bool },
+    /// The copy is one answer of a quorum, so [`ShardCore::request`] can use it.
+    Counts,
+    /// The get must take the ordinary path, which loads the copy if it needs it.
+    Unused,
+}
+
 impl ShardCore {
     /// Checks whether a get can be answered from the local copy alone, and if so returns the quorum details for the
     /// reply. This fast path avoids the cost of building a full `Plan`.
     #[inline]
-    pub fn plan_own_read(
-        &self,
-        now: Now,
-        principal: Principal,
-        key: KeyRef<'_>,
-        options: RequestOptions,
-    ) -> Option<Receipt> {
-        let state = self.state();
-        if state.is_stopping || !state.members.view().access.allows(principal, GuardedAction::Read(key.keyspace())) {
-            return None;
-        }
-        let (keyspace, group) = state.members.place(key)?;
-        let is_register = keyspace.policy == ConflictPolicy::Register;
-        if !state.members.owns(key)
-            || options.ttl.is_some()
-            || is_register && !(options.takes_any_copy && wants_majority(&options))
-        {
-            return None;
-        }
-        let placement = state.members.view().placement(group);
+    pub fn plan_own_read(&self, now: Now, principal: Principal, key: KeyRef<'_>, options: RequestOptions) -> OwnRead {
+        let (state, view) = (self.state(), self.state().members.view());
+        let Some((keyspace, group)) = state.members.place(key) else { return OwnRead::Unused };
+        let placement = view.placement(group);
         let replicas = placement.ring.count();
-        let is_of_one = placement.ring == placement.next
-            && level(Access::Read, &options, keyspace).required(replicas) == Some(1)
-            && placement.place(state.members.view().me).is_some_and(|place| placement.ring.has(place));
-        if !is_of_one
+        let is_register = keyspace.policy == ConflictPolicy::Register;
+        let is_linearizable = is_register && !options.takes_any_copy;
+        if !placement.place(view.me).is_some_and(|place| placement.ring.has(place)) {
+            return OwnRead::Unused;
+        }
+        if placement.ring != placement.next || level(Access::Read, &options, keyspace).required(replicas) != Some(1) {
+            return if is_linearizable { OwnRead::Unused } else { OwnRead::Counts };
+        }
+        if state.is_stopping
+            || !view.access.allows(principal, GuardedAction::Read(key.keyspace()))
+            || !state.members.owns(key)
+            || options.ttl.is_some()
+            || is_register && !wants_majority(&options)
+            || is_linearizable && !state.repair.votes(group, key.token())
             || state.repair.is_recovering(group, key.token())
             || deadline(&options, now.instant, now.instant) <= now.instant
         {
-            return None;
+            return OwnRead::Unused;
         }
-        let (epoch, coordinator) = (state.members.view().epoch, state.members.view().me);
-        let receipt = Receipt { epoch, coordinator, replicas, required: 1, answered: 1, strict: true };
+        let receipt =
+            Receipt { epoch: view.epoch, coordinator: view.me, replicas, required: 1, answered: 1, strict: true };
         debug_assert_eq!(
             Some(receipt),
             self.receipt_as_planned(now, key, options),
             "invariants 1, 2, 4 and 6: the ordinary path does not answer this get from the local copy alone"
         );
-        Some(receipt)
+        OwnRead::Suffices { receipt, is_linearizable }
     }
 
     /// Computes the quorum details that the get's reply would have without the fast path. Debug builds compare them
     /// with the fast path's result. Returns `None` if the local copy alone cannot answer the get.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
         let mut plan = Plan::new(key, Access::Read, options, now.instant, self.state(), now).ok()?;
-        if plan.policy == ConflictPolicy::Register && !plan.options.takes_any_copy {
-            return None;
-        }
         plan.quorum.record_answer(plan.me?.into());
         plan.quorum.is_reached().then(|| plan.receipt())
     }

@@ -109,7 +109,7 @@ impl SmallShard {
 
     /// The same for the request of a client.
     pub(crate) fn request(&mut self, request: ClientRequest, outside: impl FnMut(Effect) -> Option<Event>) {
-        self.core.request(self.now, request, &mut self.effects);
+        self.core.request(self.now, request, None, &mut self.effects);
         self.perform(outside);
     }
 

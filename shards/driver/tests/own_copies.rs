@@ -11,13 +11,14 @@ use rondo_protocol::limits::{FRAME_BODY_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Origin;
+use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
-use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
+use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, Level, RequestOptions};
 use rondo_protocol::wire::{encode_own_copy, next_frame};
 use rondo_protocol::{ClientRequest, Event};
 use rondo_storage::StdDisk;
 
-use crate::support::{NOW, end_turn, key, open, replicate};
+use crate::support::{NOW, end_turn, key, open, open_with, replicate};
 
 fn ask(shard: &mut Shard, request: DataRequest, out: &mut Outputs) {
     let (origin, principal) = (Origin(1, 0), Principal::Anonymous);
@@ -103,6 +104,47 @@ fn a_get_has_the_same_answer_either_way_and_waits_for_what_is_not_durable() {
     assert_eq!(at_once(&mut shard, &key("value"), late), None);
     shard.drain();
     assert_eq!(at_once(&mut shard, &key("value"), options), None);
+}
+
+#[test]
+fn the_only_replica_of_a_register_gives_the_same_answer_either_way() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut shard, mut log) = open_with(directory.path(), &["a"], &[], ConflictPolicy::Register);
+    let (mut out, options) = (Outputs::new(), RequestOptions::default());
+    let change = |name: &str, number, action, ttl| DataRequest::Change {
+        key: key(name),
+        options: RequestOptions { ttl, ..options },
+        change: Box::new(Change {
+            client: 1,
+            number,
+            since: 1,
+            condition: Condition::Always,
+            action,
+            context: Bytes::new(),
+        }),
+    };
+    let value = || Action::Put(Bytes::from_static(b"1"));
+    let changes = [
+        change("value", 1, value(), None),
+        change("expiring", 2, value(), Some(Duration::from_secs(60))),
+        change("deleted", 3, value(), None),
+        change("deleted", 4, Action::Delete, None),
+    ];
+    for request in changes {
+        ask(&mut shard, request, &mut out);
+        (0..4).for_each(|_| _ = end_turn(&mut shard, &mut log, &mut out));
+        assert!(matches!(reply_in(core::mem::take(&mut out)), Some(DataReply::Changed { .. })));
+    }
+    for (name, is_at_once) in [("value", true), ("expiring", false), ("deleted", false), ("absent", true)] {
+        for level in [Level::Default, Level::Quorum, Level::One] {
+            let (key, options) = (key(name), RequestOptions { level, ..options });
+            let (at_once, begun) = (at_once(&mut shard, &key, options), begun(&mut shard, &key, options));
+            assert_eq!(at_once.is_some(), is_at_once && level != Level::One, "{name} {level:?}");
+            assert!(begun.is_some() && (at_once.is_none() || at_once == begun), "{name}: {at_once:?}, {begun:?}");
+        }
+    }
+    ask(&mut shard, change("value", 5, Action::Add(1), None), &mut out);
+    assert_eq!(at_once(&mut shard, &key("value"), options), None, "a crash could still take the sum away");
 }
 
 #[test]

@@ -1,19 +1,61 @@
 //! Selects the replicas that a get asks, and which of them send the full object.
 //!
-//! A get asks only as many replicas as the quorum needs, starting with the local copy; overdue replicas come last. One of them is asked for the
-//! full object. The get asks more replicas if one fails, if hedging is due, or if the answers differ and full objects
-//! are needed. Fallback nodes are asked last and always send full objects.
+//! A get asks only as many replicas as the quorum needs; overdue replicas come last. One of them is asked for the full
+//! object. The get asks more replicas if one fails, if hedging is due, or if the answers differ and full objects are
+//! needed. Fallback nodes are asked last and always send full objects.
+//!
+//! The full object is the local one whenever possible, because only then can the peers answer without reading their
+//! disks ([`super::cover`]). Such answers never make a peer overdue, so under load the local disk always looks like the
+//! latest one. Bypassing it for that reason alone would double the reads just when capacity runs out.
 
 use super::operation::Get;
 use crate::coordinator::context::Context;
+use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::progress::Progress;
 use crate::coordinator::replica_set::ReplicaSet;
+use crate::event::OwnCopy;
 use crate::limits::EPOCH_RETRY_AFTER;
+use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
 impl Get {
+    /// Asks the first replicas. `own` is the local copy, if it is known already.
+    #[inline]
+    pub(super) fn begin_asking(&mut self, own: Option<OwnCopy>, ticket: Ticket, cx: &mut Context<'_>) {
+        self.covers.is_starting = true;
+        if let Some(me) = self.plan.me.map(usize::from) {
+            if let Some(own) = own {
+                self.asked.set(me);
+                self.asked_whole.set(me);
+                self.on_own_copy(own, ticket, cx);
+            } else if self.reads_own_disk(me, cx) {
+                self.ask(me, true, ticket, cx);
+            } else {
+                self.bypasses_own = true;
+            }
+        }
+        self.ask_enough(ticket, cx);
+        self.covers.is_starting = false;
+    }
+
+    /// True if the get loads the local copy, which has the index `me` in the preference list.
+    #[inline]
+    fn reads_own_disk(&self, me: usize, cx: &mut Context<'_>) -> bool {
+        let now = cx.now.instant;
+        cx.state.late.forget_old_loads(now);
+        if cx.state.late.rank_of_own(now) == LateRank::IN_TIME {
+            return true;
+        }
+        let (quorum, mut least_late) = (&self.plan.quorum, ReplicaSet::NONE);
+        while let Some(place) = self.first_reachable(quorum.wanted(least_late).without(least_late), cx) {
+            least_late.set(place);
+        }
+        let is_bypass_free = quorum.is_of_one() || is_planted(Planted::BusyDiskIsBypassed);
+        least_late.has(me) || !is_bypass_free && !cx.state.late.may_bypass_own_disk(now)
+    }
+
     /// Sends read requests to more nodes until a quorum is possible. At least one node is asked for the full object
     /// rather than a digest.
     pub(super) fn ask_enough(&mut self, ticket: Ticket, cx: &mut Context<'_>) {

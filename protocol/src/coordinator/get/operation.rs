@@ -8,7 +8,7 @@ use crate::coordinator::progress::Progress;
 use crate::coordinator::replica_set::ReplicaSet;
 use crate::coordinator::requester::Requester;
 use crate::coordinator::write_back::operation::{WriteBack, WriteBackStep};
-use crate::event::LoadResult;
+use crate::event::{LoadResult, OwnCopy};
 use crate::limits::READ_DEADLINES_APART_MAX;
 use crate::node::NodeId;
 use crate::now::Instant;
@@ -36,8 +36,8 @@ pub(crate) struct Get {
     pub(super) asked_whole: ReplicaSet,
     /// The replicas that have sent their full object, or have answered that they lack the key.
     pub(super) whole: ReplicaSet,
-    /// The digest on which all answers so far agree. `None` means that there is no answer yet, and `Some(None)` that
-    /// the key is absent.
+    /// The digest on which all answers so far agree; `Some(None)` if the key is absent. It is `None` until a digest is
+    /// known or needed, so a get whose peers answer `Covered` hashes nothing.
     pub(super) agreed: Option<Option<u64>>,
     /// True once the replicas' answers differ. From then on only full objects count towards the quorum.
     pub(super) is_merging: bool,
@@ -59,6 +59,8 @@ pub(crate) struct Get {
     /// The replicas whose answer came from another epoch, and that have not been asked again.
     pub(super) other_epoch: ReplicaSet,
     pub(super) covers: Covers,
+    /// True if the get has asked only peers at its start, because the local disk was overdue.
+    pub(super) bypasses_own: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,7 +90,27 @@ impl Get {
     }
 
     pub(crate) fn loaded(&mut self, ticket: Ticket, found: LoadResult, cx: &mut Context<'_>) -> Progress {
-        let Some(me) = self.plan.me else { return Progress::Waits };
+        if self.on_loaded(ticket, found, cx) { self.advance(ticket, cx) } else { Progress::Waits }
+    }
+
+    /// Takes the local copy without a load. It must be the first answer.
+    #[inline]
+    pub(super) fn on_own_copy(
+        &mut self,
+        OwnCopy { object, lsn, digest }: OwnCopy,
+        ticket: Ticket,
+        cx: &mut Context<'_>,
+    ) {
+        self.on_loaded(ticket, cx.unless_purged(LoadResult::Object { object, lsn }), cx);
+        if self.object.is_some() {
+            self.agreed = Some(Some(digest));
+        }
+    }
+
+    /// Counts the local replica's answer. Returns false if that must wait until the object is durable.
+    #[inline]
+    fn on_loaded(&mut self, ticket: Ticket, found: LoadResult, cx: &mut Context<'_>) -> bool {
+        let Some(me) = self.plan.me else { return false };
         self.own_at = Some(cx.now.instant);
         match found {
             LoadResult::Nothing => self.on_object(usize::from(me), None, cx),
@@ -104,10 +126,10 @@ impl Get {
             LoadResult::Object { object, lsn } => {
                 cx.await_durable(lsn, ticket);
                 (self.own, self.own_at) = (Some(object), None);
-                return Progress::Waits;
+                return false;
             }
         }
-        self.advance(ticket, cx)
+        true
     }
 
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
@@ -187,8 +209,8 @@ impl Get {
         if object.is_none() && !self.plan.is_replica(place) {
             return self.plan.quorum.record_failure(place); // A fallback cannot prove that the key is absent.
         }
-        if !self.plan.quorum.is_of_one() && !self.is_merging {
-            self.compare(object.as_ref().map(EncodedObject::digest), cx);
+        if !self.plan.quorum.is_of_one() && !self.is_merging && !self.agrees_with(object.as_ref()) {
+            self.begin_merging(cx);
         }
         self.whole.set(place);
         self.plan.quorum.record_answer(place);
@@ -208,7 +230,12 @@ impl Get {
             return; // Only full objects count.
         }
         self.plan.quorum.record_answer(place);
-        self.compare(Some(digest), cx);
+        if self.agreed.is_none() && !self.whole.is_empty() {
+            self.agreed = Some(self.object.as_ref().map(EncodedObject::digest));
+        }
+        if *self.agreed.get_or_insert(Some(digest)) != Some(digest) {
+            self.begin_merging(cx);
+        }
     }
 
     pub(super) fn on_refusal(&mut self, place: usize, refusal: Refusal) {
@@ -216,11 +243,17 @@ impl Get {
         self.refusal = refusal;
     }
 
-    /// Compares a replica's digest with the earlier answers, and switches to merging full objects if it differs.
-    fn compare(&mut self, digest: Option<u64>, cx: &mut Context<'_>) {
-        if *self.agreed.get_or_insert(digest) == digest {
-            return;
+    /// True if a replica's full object equals all earlier answers.
+    fn agrees_with(&self, object: Option<&EncodedObject>) -> bool {
+        match self.whole.is_empty() {
+            true => self.agreed.is_none_or(|agreed| agreed == object.map(EncodedObject::digest)),
+            false => self.object.as_ref() == object,
         }
+    }
+
+    /// Switches to merging full objects, because an answer differs from the earlier ones.
+    #[cold]
+    fn begin_merging(&mut self, cx: &mut Context<'_>) {
         self.is_merging = true;
         cx.state.stats.read_mismatches += 1;
         self.plan.quorum.recount(self.whole);
@@ -260,6 +293,9 @@ impl Get {
             let latency = cx.now.instant - self.begun;
             cx.state.late.hedging.note(latency);
             cx.state.shedding.note(latency, cx.now.instant);
+            if self.bypasses_own {
+                cx.state.late.on_own_disk_bypassed(latency);
+            }
             if self.hedge == Hedge::Sent && !self.plan.quorum.silent(self.silent).is_empty() {
                 cx.state.late.hedging.refund();
             }
@@ -269,9 +305,9 @@ impl Get {
             self.note_covers(ticket, cx);
             self.notify_stale_replicas(cx);
             let reply = self.reply(cx);
-            self.joined
-                .drain(..)
-                .for_each(|requester| cx.answer_after(self.begun, self.own_at, requester, reply.clone()));
+            for requester in &self.joined {
+                cx.answer_after(self.begun, self.own_at, *requester, reply.clone());
+            }
             cx.answer_after(self.begun, self.own_at, self.requester, reply);
             return Progress::Settled;
         }
@@ -317,8 +353,8 @@ impl Get {
 
     /// Asks each stale replica to fetch the key from a replica that is up to date.
     fn notify_stale_replicas(&mut self, cx: &mut Context<'_>) {
-        if self.plan.policy == ConflictPolicy::Register {
-            return; // Reads by a majority repair registers.
+        if self.told.is_empty() || self.plan.policy == ConflictPolicy::Register {
+            return; // All answers are equal, or reads by a majority repair the register.
         }
         let (told, merged) = (core::mem::take(&mut self.told), &self.object);
         for (place, held) in told.iter().filter(|(place, held)| held != merged && self.plan.is_replica(*place)) {

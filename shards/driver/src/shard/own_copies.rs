@@ -4,17 +4,20 @@
 use core::sync::atomic::Ordering;
 
 use rondo_protocol::access::Principal;
+use rondo_protocol::event::OwnCopy;
 use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::planted::is_any_planted;
+use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::repair::messages::RepairCursor;
 use rondo_protocol::ring::{KeyRef, ObjectKey, Token};
+use rondo_protocol::shard_core::OwnRead;
 use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, Stamp};
-use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::reply::{DataReply, Receipt};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, ShardCore};
 use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
@@ -22,6 +25,14 @@ use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, R
 use super::Shard;
 use crate::clients::{LocalReads, OwnAnswer};
 use crate::store::shortcuts::Shortcut;
+
+/// What a shard's memory has for a client's request.
+pub(super) enum FromMemory {
+    Reply(DataReply),
+    /// The local copy of a get that needs other replicas too.
+    Copy(OwnCopy),
+    Nothing,
+}
 
 /// A prefetch batch: the tokens of up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
 #[derive(Debug)]
@@ -62,15 +73,10 @@ impl LocalReads for Shard {
         key: KeyRef<'_>,
         options: RequestOptions,
     ) -> Option<OwnAnswer<'_>> {
-        let receipt = self.core.plan_own_read(now, principal, key, options)?;
-        let (found, checksums) = copy_in_memory(&mut self.store, &self.core, key)?;
-        self.core.count_own_read(now, key);
-        let token_low = key.token().low32();
-        let reply = match found {
-            Some(object) => DataReply::Found { receipt, token_low, object },
-            None => DataReply::NotFound { receipt, token_low, object: None },
-        };
-        Some(OwnAnswer { reply, kept: checksums.map(|checksums| checksums.sum) })
+        match self.core.plan_own_read(now, principal, key, options) {
+            OwnRead::Suffices { receipt, is_linearizable } => self.answer_alone(now, key, receipt, is_linearizable),
+            OwnRead::Counts | OwnRead::Unused => None,
+        }
     }
 }
 
@@ -100,16 +106,51 @@ impl Shard {
         }
     }
 
-    /// Fast path that answers a get from memory. Used for gets forwarded by another shard, and for gets inside a batch.
-    /// Returns `None` if the request must take the normal path through the protocol core.
+    /// Looks in memory for the key of a request, if it is a get. The get may come from another shard, from a batch, or
+    /// need other replicas too.
     #[inline]
-    pub(super) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
-        let DataRequest::Get { key, options } = &request.request else { return None };
+    pub(super) fn read_own_copy(&mut self, now: Now, request: &ClientRequest) -> FromMemory {
+        let DataRequest::Get { key, options } = &request.request else { return FromMemory::Nothing };
         // Skip the fast path if the request has already timed out. The protocol core then refuses it.
         if request.arrived + REQUEST_TIMEOUT_DEFAULT <= now.instant {
-            return None;
+            return FromMemory::Nothing;
         }
-        self.answer_get(now, request.principal, key.borrowed(), *options).map(|answer| answer.reply)
+        match self.core.plan_own_read(now, request.principal, key.borrowed(), *options) {
+            OwnRead::Suffices { receipt, is_linearizable } => self
+                .answer_alone(now, key.borrowed(), receipt, is_linearizable)
+                .map_or(FromMemory::Nothing, |answer| FromMemory::Reply(answer.reply)),
+            OwnRead::Counts => match self.store.held(key.token().0, key.routed()) {
+                Some(MemoryHit { found: ReadResult::Object { object, lsn, is_doubtful: false }, checksums }) => {
+                    let object = EncodedObject::from_checked(object);
+                    FromMemory::Copy(OwnCopy { digest: digest_of(&object, checksums), object, lsn })
+                }
+                Some(_) | None => FromMemory::Nothing,
+            },
+            OwnRead::Unused => FromMemory::Nothing,
+        }
+    }
+
+    /// Answers a get for which the local copy suffices, if that is in memory and can be served as it is stored.
+    #[inline]
+    fn answer_alone(
+        &mut self,
+        now: Now,
+        key: KeyRef<'_>,
+        receipt: Receipt,
+        is_linearizable: bool,
+    ) -> Option<OwnAnswer<'_>> {
+        let (found, checksums) = copy_in_memory(&mut self.store, &self.core, key)?;
+        self.core.count_own_read(now, key);
+        let token_low = key.token().low32();
+        let reply = match found {
+            Some(object) => DataReply::Found { receipt, token_low, object },
+            // An absent register has a version too, on which a change can depend.
+            None => {
+                let object = is_linearizable.then(|| RegisterRecord::default().encode());
+                DataReply::NotFound { receipt, token_low, object }
+            }
+        };
+        Some(OwnAnswer { reply, kept: checksums.map(|checksums| checksums.sum) })
     }
 
     /// Fast path that answers another node's read of `key` from memory. Returns `None` if the read must take the normal
@@ -127,20 +168,29 @@ impl Shard {
             return None;
         }
         let committed = self.store.committed_lsn();
-        let answer = match self.store.in_memory_with_checksums(key.token().0, key.routed()) {
-            Some(hit) => match served(hit, &self.core, committed)? {
+        let answer_of = |hit: MemoryHit<'_>, core: &ShardCore| {
+            Some(match served(hit, core, committed)? {
                 (Some(object), checksums) if digest_only => FetchAnswer::Digest(digest_of(&object, checksums)),
                 (Some(object), _) => FetchAnswer::Object(object),
                 (None, _) => FetchAnswer::Nothing,
-            },
-            None => {
-                let asked = asked.filter(|asked| self.is_covered(key, asked.cursor))?;
-                if asked.is_checked {
-                    *cover = Some(asked);
-                    return None;
+            })
+        };
+        let answer = if let Some(hit) = self.store.held(key.token().0, key.routed()) {
+            answer_of(hit, &self.core)?
+        } else {
+            // The cursor comes before the filters of all runs, because it needs only those of the youngest ones.
+            match asked.filter(|asked| self.is_covered(key, asked.cursor)) {
+                Some(CoverAsk { is_checked: false, .. }) => {
+                    self.shortcuts.note(|| Shortcut::Covered { peer: from, ticket, key: key.clone() });
+                    FetchAnswer::Covered
                 }
-                self.shortcuts.note(|| Shortcut::Covered { peer: from, ticket, key: key.clone() });
-                FetchAnswer::Covered
+                checked => {
+                    let Some(hit) = self.store.absent_from_runs(key.token().0) else {
+                        *cover = checked;
+                        return None;
+                    };
+                    answer_of(hit, &self.core)?
+                }
             }
         };
         self.core.on_clock(now, from, stamp);

@@ -6,6 +6,7 @@ use rondo_protocol::{ClientRequest, Event};
 use rondo_storage::StoreRequest;
 
 use super::Shard;
+use super::own_copies::FromMemory;
 use crate::disk::DiskLook;
 use crate::limits::IDLE_TICK_INTERVAL;
 use crate::output::{Output, Outputs};
@@ -20,11 +21,15 @@ impl Shard {
 
     /// Handles a client request: answers it from memory, or passes it to the core and performs the resulting effects.
     pub fn handle_request(&mut self, now: Now, request: ClientRequest, out: &mut Outputs) {
-        if let Some(reply) = self.answer_request(now, &request) {
-            let timings = RequestTimings::at_once(now.instant);
-            return out.push(Output::Reply { origin: request.origin, reply, timings });
-        }
-        self.core.request(now, request, &mut self.effects);
+        let own = match self.read_own_copy(now, &request) {
+            FromMemory::Reply(reply) => {
+                let timings = RequestTimings::at_once(now.instant);
+                return out.push(Output::Reply { origin: request.origin, reply, timings });
+            }
+            FromMemory::Copy(own) => Some(own),
+            FromMemory::Nothing => None,
+        };
+        self.core.request(now, request, own, &mut self.effects);
         self.perform_all(now, out);
     }
 

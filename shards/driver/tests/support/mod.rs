@@ -21,6 +21,16 @@ pub const NOW: Now = Now { instant: Instant(1_000_000_000), wall: Hlc(117_309_44
 /// A new shard of the first of these nodes, each of which is a replica of all keys. Only the sorted store can tell
 /// which of `stored` it has.
 pub fn open(directory: &Path, nodes: &[&str], stored: &[&str]) -> (Shard, ShardLog<StdDisk>) {
+    open_with(directory, nodes, stored, ConflictPolicy::Siblings)
+}
+
+/// Like [`open`], with the policy of the only keyspace.
+pub fn open_with(
+    directory: &Path,
+    nodes: &[&str],
+    stored: &[&str],
+    policy: ConflictPolicy,
+) -> (Shard, ShardLog<StdDisk>) {
     let wal = WalLimits::default();
     let options = RecoverOptions::new(VNODE_BITS);
     let store =
@@ -35,7 +45,7 @@ pub fn open(directory: &Path, nodes: &[&str], stored: &[&str]) -> (Shard, ShardL
         introduction: Introduction::new("test"),
         actor: ActorId { node: NodeId::of_name(nodes[0]), incarnation: Incarnation(1) },
         durable_state: None,
-        view: Arc::new(view(nodes)),
+        view: Arc::new(view(nodes, policy)),
         recovered,
         directory: directory.to_owned(),
         repair: Default::default(),
@@ -44,10 +54,10 @@ pub fn open(directory: &Path, nodes: &[&str], stored: &[&str]) -> (Shard, ShardL
     (shard, log)
 }
 
-fn view(nodes: &[&str]) -> ClusterView {
+fn view(nodes: &[&str], policy: ConflictPolicy) -> ClusterView {
     let bits = VNodeBits::new(VNODE_BITS).expect("a size");
     let ring = Ring::lay_out(bits, nodes.iter().map(|name| RingNode::new(name, name)).collect()).expect("a ring");
-    let keyspace = Keyspace::new("default", nodes.len() as u8, ConflictPolicy::Siblings);
+    let keyspace = Keyspace::new("default", nodes.len() as u8, policy);
     ClusterView::new(1, 1, NodeId::of_name(nodes[0]), ring, vec![keyspace])
 }
 

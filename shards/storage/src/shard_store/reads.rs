@@ -97,6 +97,24 @@ impl ShardStore {
     /// Like `in_memory`, but also returns the object's cached checksum and digest.
     #[inline]
     pub fn in_memory_with_checksums(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
+        self.look_up(token, routed, true)
+    }
+
+    /// Like `in_memory_with_checksums`, but looks only in the memtables and the cache, and not in the filters.
+    #[inline]
+    pub fn held(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
+        self.look_up(token, routed, false)
+    }
+
+    /// The result for a key that is not [`held`](ShardStore::held), if the filters show that no run has it either.
+    pub fn absent_from_runs(&mut self, token: u128) -> Option<MemoryHit<'static>> {
+        let absent = self.absence(token)?;
+        self.stats.filter_denied_total += u64::from(!self.sorted_is_empty);
+        Some(absent)
+    }
+
+    #[inline]
+    fn look_up(&mut self, token: u128, routed: &[u8], asks_filters: bool) -> Option<MemoryHit<'_>> {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(entry) = newest(&self.active, &self.frozen, &key) {
             self.stats.memtable_hits_total += 1;
@@ -113,15 +131,17 @@ impl ShardStore {
                 checksums: Some(CachedChecksums { sum: &known.sum, digest: &known.digest }),
             });
         }
-        let is_denied = !self.filter.contains(token) && !is_ingesting(&self.ingest_table, &self.importing, token);
-        if self.sorted_is_empty || is_denied {
-            self.stats.filter_denied_total += u64::from(is_denied && !self.sorted_is_empty);
-            return Some(MemoryHit {
-                found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
-                checksums: None,
-            });
-        }
-        None
+        let absent = asks_filters.then(|| self.absence(token))??;
+        self.stats.filter_denied_total += u64::from(!self.sorted_is_empty);
+        Some(absent)
+    }
+
+    fn absence(&self, token: u128) -> Option<MemoryHit<'static>> {
+        let is_denied = || !self.filter.contains(token) && !is_ingesting(&self.ingest_table, &self.importing, token);
+        (self.sorted_is_empty || is_denied()).then(|| MemoryHit {
+            found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
+            checksums: None,
+        })
     }
 
     /// True if a key that is not in memory certainly has no record after `since`, and none was lost. Reads no file.

@@ -32,9 +32,10 @@ impl RedisClient<'_> {
         }
         let Some(keyspace) = keyspace_of(own.view(), self.state.session.keyspace()) else { return 0 };
         let options = read_options(&self.state.session, keyspace);
+        let has_one_replica = keyspace.replicas == 1 || own.view().ring.nodes().len() == 1;
         match keyspace.policy {
             ConflictPolicy::Lww => {}
-            ConflictPolicy::Register if options.takes_any_copy => {}
+            ConflictPolicy::Register if options.takes_any_copy || has_one_replica => {}
             ConflictPolicy::Register | ConflictPolicy::Siblings => return 0,
         }
         let client = self.state.client;
