@@ -37,7 +37,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 125] = [
+    pub const ALL: [Bug; 127] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -131,6 +131,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::NoShedding),
         Bug::Protocol(ProtocolBug::EqualShares),
         Bug::Protocol(ProtocolBug::NoFairShare),
+        Bug::Protocol(ProtocolBug::NoBulkShare),
+        Bug::Protocol(ProtocolBug::BusyDiskIsBypassed),
         Bug::Protocol(ProtocolBug::QuotaForEachNode),
         Bug::Protocol(ProtocolBug::DemandNotRelayed),
         Bug::Protocol(ProtocolBug::DemandOutlivesNode),

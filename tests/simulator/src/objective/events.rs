@@ -40,12 +40,16 @@ pub enum Event {
     Flood,
     /// The same over 48 connections, beside a program that takes a fifth of the highest rate.
     WideFlood,
+    /// The same with puts of new keys.
+    PutFlood,
     /// A program puts as fast as it can, on three nodes of which one has a slower core.
     BulkLoad,
     /// A program puts faster than the disk of one of three nodes can sync.
     SickReplica,
     /// Gets come at twice the highest rate of three nodes, with a timeout of 200 ms.
     Overload,
+    /// The disks of all three nodes take 6 ms longer for each operation, which makes each of them overdue.
+    BusyDisks,
     /// A user floods at ten times its quota, while one of three nodes is killed and starts again.
     QuotaRestart,
     /// The same, while one link is broken, and then one node is cut off.
@@ -56,8 +60,8 @@ impl Event {
     /// The number of nodes, and how many of them join later. Saturating 15 nodes would take minutes to simulate.
     pub(super) fn nodes(self) -> (usize, usize) {
         match self {
-            Event::Flood | Event::WideFlood | Event::BulkLoad | Event::SickReplica | Event::Overload => (3, 0),
-            Event::QuotaRestart | Event::QuotaPartition => (3, 0),
+            Event::Flood | Event::WideFlood | Event::PutFlood | Event::BulkLoad | Event::SickReplica => (3, 0),
+            Event::Overload | Event::BusyDisks | Event::QuotaRestart | Event::QuotaPartition => (3, 0),
             Event::Join => (16, 1),
             _ => (15, 0),
         }
@@ -89,6 +93,7 @@ impl Run {
             Event::Steady
             | Event::Flood
             | Event::WideFlood
+            | Event::PutFlood
             | Event::Overload
             | Event::QuotaRestart
             | Event::QuotaPartition => {}
@@ -105,6 +110,7 @@ impl Run {
                 }
             }
             Event::SlowDisk | Event::SlowDiskPlainClient => world.hardware[FAULTY.0].disk_delay = MILLI * 30,
+            Event::BusyDisks => world.hardware.iter_mut().for_each(|hardware| hardware.disk_delay = MILLI * 6),
             Event::Hang => faults.push((Duration::ZERO, Fault::Stall { node: FAULTY, shard: 0, time: lasts })),
             Event::Kill => {
                 faults

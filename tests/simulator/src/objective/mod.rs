@@ -11,6 +11,7 @@ mod quota;
 
 use core::time::Duration;
 
+use rondo_protocol::limits::CURSOR_INTERVAL;
 use rondo_protocol::now::Instant;
 use rondo_storage::limits::SPARE_RATE_MIN;
 
@@ -38,6 +39,8 @@ const WARM_UP: Duration = Duration::from_millis(200);
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(10);
 /// The least share of the highest rate that an overloaded cluster answers in time, in percent.
 const TIMELY_PERCENT_MIN: usize = 85;
+/// The most device reads of a get in an overloaded cluster or with busy disks, on average.
+const READS_PER_GET_MAX: f64 = 1.15;
 
 /// The size of a run on 15 nodes. Runs on three nodes have one size.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +73,8 @@ pub fn run(event: Event, scale: Scale, seed: u64) -> (Figures, Report) {
         Event::BulkLoad | Event::SickReplica => run.load_keys(event),
         Event::QuotaRestart | Event::QuotaPartition => run.flood_beyond_quota(event),
         Event::Overload => run.overload(),
-        Event::WideFlood => run.flood_widely(),
+        Event::BusyDisks => run.read_busy_disks(),
+        Event::WideFlood | Event::PutFlood => run.flood_widely(event),
         Event::Flood => run.serve_mix(event, Scale { rate: 2000, time: Duration::from_secs(1) }),
         _ => run.serve_mix(event, scale),
     });
@@ -110,19 +114,19 @@ impl Run {
         self.require(get_max < GET_MAX, "a get has waited for 200 ms")
     }
 
-    /// Runs nine gets to one put, and then sixteen programs that flood. A crowded shard's queue alone takes 6 ms, and
-    /// a put passes several, so the goal is three times the objective.
-    fn flood_widely(&mut self) -> Result<(), Violation> {
+    /// Runs nine gets to one put, and then sixteen programs that flood.
+    fn flood_widely(&mut self, event: Event) -> Result<(), Violation> {
         let (load, time) = (Load::new(Pace::Rate(6000), Permille(100)), MILLI * 500);
         let program = self.start(load, WARM_UP * 3 + time);
         self.world.run(WARM_UP, |_| false)?;
+        let puts = Permille(if event == Event::PutFlood { 1000 } else { 0 });
         for _ in 0..16 {
-            self.start(Load { pace: Pace::Depth(192), puts: Permille(0), ..load }, WARM_UP * 2 + time);
+            self.start(Load { pace: Pace::Depth(192), puts, ..load }, WARM_UP * 2 + time);
         }
         self.world.run(WARM_UP * 3, |_| false)?;
-        self.measure(program, Event::WideFlood, time)?;
+        self.measure(program, event, time)?;
         self.require(self.figures.failed == 0, "requests have failed")?;
-        self.require(self.figures.get_p99.max(self.figures.put_p99) < P99_MAX * 3, "a P99 is 30 ms or more")
+        self.require(self.figures.get_p99.max(self.figures.put_p99) < P99_MAX, "a P99 is 10 ms or more")
     }
 
     /// Writes new keys beside a replica that is slower than the others.
@@ -145,8 +149,18 @@ impl Run {
         self.require(lacking == 0, &format!("{FAULTY} is said to be in sync and lacks {lacking} keys"))
     }
 
+    /// Takes the cold keys out of memory without further puts, and waits until repair cursors cover them.
+    fn cool(&mut self) -> Result<(), Violation> {
+        // The memtable of a checkpoint is emptied by later puts, or by the next checkpoint.
+        self.start(Load::new(Pace::Rate(100), Permille(1000)), MILLI * 50);
+        self.world.run(WARM_UP * 2, |_| false)?;
+        self.world.plan_fault(self.world.now(), Fault::Checkpoint { nodes: self.world.cluster.members() });
+        self.world.run(2 * CURSOR_INTERVAL, |_| false)
+    }
+
     /// Finds the highest rate of gets, and then sends twice as many.
     fn overload(&mut self) -> Result<(), Violation> {
+        self.cool()?;
         let (probe, time) = (MILLI * 200, MILLI * 500);
         let load = Load { timeout: MILLI * 200, ..Load::new(Pace::Depth(96), Permille(0)) };
         let program = self.start(load, probe);
@@ -156,12 +170,39 @@ impl Run {
         let load = Load { pace: Pace::Rate((2.0 * highest / 8.0) as u32), ..load };
         let programs: Vec<usize> = (0..8).map(|_| self.start(load, time * 2)).collect();
         self.world.run(WARM_UP + time, |_| false)?;
-        let from = self.world.now();
+        let (from, before) = (self.world.now(), self.reads_and_gets());
         self.world.run(time + load.timeout, |_| false)?;
         let samples = programs.into_iter().flat_map(|program| self.world.samples(program));
         self.figures = Figures::of(&samples.filter(|sample| from <= sample.begun).collect::<Vec<_>>(), |_| false);
         let percent = (100.0 * self.figures.done as f64 / time.as_secs_f64() / highest) as usize;
-        self.require(TIMELY_PERCENT_MIN <= percent, &format!("timely replies are {percent} % of the highest rate"))
+        self.require(TIMELY_PERCENT_MIN <= percent, &format!("timely replies are {percent} % of the highest rate"))?;
+        self.require_one_read(before)
+    }
+
+    /// Sends gets while all disks are equally late.
+    fn read_busy_disks(&mut self) -> Result<(), Violation> {
+        self.cool()?;
+        let time = Duration::from_secs(1);
+        let program = self.start(Load::new(Pace::Rate(6000), Permille(0)), time);
+        self.world.run(WARM_UP, |_| false)?;
+        let before = self.reads_and_gets();
+        self.measure(program, Event::BusyDisks, time)?;
+        self.require(self.figures.failed == 0, "gets have failed")?;
+        self.require_one_read(before)
+    }
+
+    /// Checks that a get has taken about one device read since [`Run::reads_and_gets`] returned `before`.
+    fn require_one_read(&self, before: (u64, u64)) -> Result<(), Violation> {
+        let after = self.reads_and_gets();
+        let reads_per_get = (after.0 - before.0) as f64 / (after.1 - before.1) as f64;
+        let is_one_read = (1.0 / READS_PER_GET_MAX..=READS_PER_GET_MAX).contains(&reads_per_get);
+        self.require(is_one_read, &format!("a get takes {reads_per_get:.2} device reads"))
+    }
+
+    /// The device reads of all shards so far, and the requests that they have answered successfully.
+    fn reads_and_gets(&self) -> (u64, u64) {
+        let reads = self.world.shards().map(|shard| shard.driver.store().stats().device_reads_total).sum();
+        (reads, self.world.shards().map(|shard| shard.core().stats().replies_done).sum())
     }
 
     /// Starts a program that connects now, and sends for `time` after [`WARM_UP`].
