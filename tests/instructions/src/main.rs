@@ -1,65 +1,55 @@
 //! Serves requests for 1 KB values without sockets or threads, so that callgrind counts the same instructions in each
 //! run. `cargo xtask instructions` runs it and compares the result with `kept.toml`.
 //!
-//! Usage: `rondo-instructions CASE`. Only the instructions inside [`measured`] count: decoding the requests, reading
-//! from memory or writing to the log, and encoding the replies.
+//! Usage: `rondo-instructions CASE`. Only the instructions inside [`measured`] count: decoding the requests, the turns
+//! of all nodes, reading from memory or runs, writing to the log, and encoding the replies.
 
+mod cases;
 mod cluster;
+mod link;
+mod node;
 
 use std::hint::black_box;
 use std::process::ExitCode;
 
-use bytes::{Bytes, BytesMut};
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
-use rondo_protocol::ring::{ObjectKey, Token};
-use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
-use rondo_protocol::wire::{ClientReply, DataAnswer, decode_reply, encode_data, next_frame};
+use bytes::BytesMut;
+use rondo_protocol::ring::Token;
 
+use cases::{CASES, Case, Kind, PLANTED, TOGETHER};
 use cluster::Cluster;
 
-/// The number of requests that arrive together, as from a client with this many in flight.
-const TOGETHER: u32 = 16;
-/// The number of measured rounds: enough to include a fair share of a shard's infrequent work.
-const ROUNDS: u32 = 250;
+/// The number of measured requests: enough to include a fair share of a shard's infrequent work.
+const REQUESTS: u32 = 4000;
 const KEYS: u32 = 1000;
-const VALUE_BYTES: usize = 1024;
-
-#[derive(Clone, Copy, PartialEq)]
-enum Kind {
-    Get,
-    Put,
-}
-
-/// The benchmark cases: name, kind of request, number of replicas and consistency level.
-const CASES: [(&str, Kind, usize, Level); 5] = [
-    ("get", Kind::Get, 1, Level::One),
-    ("put", Kind::Put, 1, Level::One),
-    ("quorum-get", Kind::Get, 3, Level::Quorum),
-    ("quorum-put", Kind::Put, 3, Level::Quorum),
-    // The same as `get`, plus two needless checksums of all replies. The check must detect this regression.
-    (PLANTED, Kind::Get, 1, Level::One),
-];
-const PLANTED: &str = "planted-get";
 
 fn main() -> ExitCode {
     let wanted = std::env::args().nth(1).unwrap_or_default();
-    let Some((name, kind, nodes, level)) = CASES.into_iter().find(|(name, ..)| *name == wanted) else {
-        eprintln!("usage: rondo-instructions {}", CASES.map(|(name, ..)| name).join("|"));
+    let Some(case) = CASES.into_iter().find(|case| case.name == wanted) else {
+        eprintln!("usage: rondo-instructions {}", CASES.map(|case| case.name).join("|"));
         return ExitCode::FAILURE;
     };
-    let mut cluster = Cluster::new(nodes);
+    let mut cluster = Cluster::new(&case);
     let all: Vec<u32> = (0..KEYS).collect();
     for numbers in all.chunks(TOGETHER as usize) {
-        check(&mut cluster, &requests(Kind::Put, level, numbers), Kind::Put, numbers);
+        ask_and_check(&mut cluster, &case, Kind::Put, numbers);
     }
-    let rounds: Vec<Vec<u32>> =
-        (0..ROUNDS).map(|round| (0..TOGETHER).map(|place| number(round, place)).collect()).collect();
-    let frames: Vec<Vec<u8>> = rounds.iter().map(|numbers| requests(kind, level, numbers)).collect();
+    if case.is_cold {
+        // A checkpoint's memtable stays in memory until the next checkpoint.
+        cluster.checkpoint();
+        ask_and_check(&mut cluster, &case, Kind::Put, &[KEYS]);
+        cluster.checkpoint();
+    }
+    // The keys are spread over all keys, and are the same in each run.
+    let numbers: Vec<u32> = (0..REQUESTS).map(|index| index.wrapping_mul(0x9e37_79b1) % KEYS).collect();
+    let rounds: Vec<&[u32]> = numbers.chunks(if case.is_lone { 1 } else { TOGETHER as usize }).collect();
+    let frames: Vec<Vec<u8>> = rounds.iter().map(|numbers| case.requests(case.kind, numbers)).collect();
     // A warm-up round, so that the buffers have grown before the measurement.
-    let bytes = check(&mut cluster, &frames[0], kind, &rounds[0]);
-    let answered = measured(&mut cluster, &frames, name == PLANTED);
+    let bytes = ask_and_check(&mut cluster, &case, case.kind, rounds[0]);
+    let answered = measured(&mut cluster, &frames, case.name == PLANTED);
     assert_eq!(answered, bytes * frames.len(), "all rounds are answered alike");
-    println!("{} requests", ROUNDS * TOGETHER);
+    let (reads, expected) = (cluster.device_reads(), if case.is_cold { REQUESTS.into() } else { 0 });
+    assert!(reads.abs_diff(expected) <= expected / 20, "{reads} reads of the device, instead of {expected}");
+    println!("{REQUESTS} requests");
     ExitCode::SUCCESS
 }
 
@@ -72,54 +62,18 @@ fn measured(cluster: &mut Cluster, rounds: &[Vec<u8>], is_planted: bool) -> usiz
             bytes += answers.len();
             for _ in 0..if is_planted { 2 } else { 0 } {
                 black_box(Token::of_routed(black_box(answers)));
+                (0..TOGETHER / 4).for_each(|number| drop(black_box(Box::new(number))));
             }
         });
     }
     bytes
 }
 
-/// Picks a key number. The choice is spread over all keys and is the same in each run.
-fn number(round: u32, place: u32) -> u32 {
-    (round * TOGETHER + place).wrapping_mul(0x9e37_79b1) % KEYS
-}
-
-fn requests(kind: Kind, level: Level, numbers: &[u32]) -> Vec<u8> {
-    let mut frames = Vec::new();
-    for number in numbers {
-        let key = ObjectKey::new(b"default", format!("key-{number:012}").as_bytes()).expect("a key");
-        let options = RequestOptions { level, ..RequestOptions::default() };
-        let request = match kind {
-            Kind::Get => DataRequest::Get { key, options },
-            Kind::Put => DataRequest::Put { key, options, context: Bytes::new(), value: value(*number) },
-        };
-        encode_data(*number, &options, &request, &mut frames).expect("it fits");
-    }
-    frames
-}
-
-fn value(number: u32) -> Bytes {
-    Bytes::from(vec![number as u8; VALUE_BYTES])
-}
-
-/// Sends the requests and checks each reply. Returns the total size of the replies in bytes.
-fn check(cluster: &mut Cluster, frames: &[u8], kind: Kind, numbers: &[u32]) -> usize {
-    let (mut answers, mut answered) = (BytesMut::new(), Vec::new());
-    cluster.ask(frames, |bytes| answers.extend_from_slice(bytes));
-    let bytes = answers.len();
-    while let Some(frame) = next_frame(&mut answers, FRAME_BODY_BYTES_MAX).expect("valid") {
-        let number = frame.header.request_id;
-        match decode_reply(frame.header, frame.body).expect("valid") {
-            ClientReply::Data(DataAnswer::Found { values, .. }) if kind == Kind::Get => {
-                assert_eq!(values, [value(number)])
-            }
-            ClientReply::Data(DataAnswer::Stored { .. }) if kind == Kind::Put => {}
-            other => panic!("request {number}: {other:?}"),
-        }
-        answered.push(number);
-    }
-    let mut numbers = numbers.to_vec();
-    numbers.sort_unstable();
-    answered.sort_unstable();
-    assert_eq!(answered, numbers);
+/// Sends a request for each key number and checks the replies. Returns their total size in bytes.
+fn ask_and_check(cluster: &mut Cluster, case: &Case, kind: Kind, numbers: &[u32]) -> usize {
+    let mut replies = BytesMut::new();
+    cluster.ask(&case.requests(kind, numbers), |bytes| replies.extend_from_slice(bytes));
+    let bytes = replies.len();
+    case.check(kind, numbers, replies);
     bytes
 }
