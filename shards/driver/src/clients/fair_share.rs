@@ -15,9 +15,13 @@
 //! that has recently made do with few requests in progress is therefore *steady*:
 //! 1. It may have [`GETS_SHARE_STEADY`] gets in progress, whatever the share.
 //! 2. While it is active, the *bulk share* limits the gets and writes of the connections that have had a deep pipeline
-//!    and are not steady. That share falls while requests queue and the shard is crowded, down to one request. All
-//!    floods together so keep about [`REQUESTS_CROWDED`] requests in progress, and take turns.
+//!    and are not steady. That share falls while requests queue, down to one request. All floods together keep
+//!    [`REQUESTS_CROWDED`] requests in progress, or as many as the other connections have, and take turns.
 //! 3. It stops being steady if it keeps reaching its limit for [`STEADY_FOR`].
+//!
+//! A limited connection cannot show that it needs little, so its standing lasts as long as the crowd does. Equal
+//! programs must therefore not fall on different sides by chance. The depth that makes a connection bulk is well above
+//! the one that lets it become steady, and bulk connections are never limited to less than half of a shard.
 
 use core::time::Duration;
 
@@ -29,8 +33,8 @@ use rondo_protocol::ticket::Ticket;
 
 use super::latencies::Latencies;
 use super::limits::{
-    GETS_SHARE_MIN, GETS_SHARE_STEADY, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR, REQUESTS_CROWDED, SHARE_INTERVAL,
-    STEADY_AFTER_REQUESTS, STEADY_FOR,
+    BULK_DEPTH_MIN, GETS_SHARE_MIN, GETS_SHARE_STEADY, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR, REQUESTS_CROWDED,
+    SHARE_INTERVAL, STEADY_AFTER_REQUESTS, STEADY_FOR,
 };
 
 /// The limits on the requests in progress of a connection. At its limit, a connection goes on with its next answer.
@@ -56,7 +60,7 @@ pub(super) struct ShareUse {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Standing {
-    /// The connection is too young to be steady, and has had no deep pipeline.
+    /// The connection has not become steady, and has never had [`BULK_DEPTH_MIN`] requests in progress.
     #[default]
     New,
     Steady,
@@ -68,7 +72,7 @@ impl ShareUse {
     #[inline]
     pub(super) fn has_room(&self, shares: Shares, gets: usize, writes: usize) -> bool {
         match self.standing {
-            Standing::New => gets < shares.gets,
+            Standing::New => gets < shares.gets.max(BULK_DEPTH_MIN),
             Standing::Steady => gets < shares.gets.max(GETS_SHARE_STEADY),
             Standing::Bulk => gets < shares.gets && gets + writes < shares.bulk,
         }
@@ -90,6 +94,8 @@ pub(super) struct FairShare {
     contended_until: Instant,
     /// Until when a steady connection counts as active.
     steady_active_until: Instant,
+    /// The part of the current interval's latencies that is of bulk connections, in nanoseconds.
+    bulk_nanos: u64,
 }
 
 impl Default for FairShare {
@@ -104,6 +110,7 @@ impl Default for FairShare {
             latest: None,
             contended_until: never,
             steady_active_until: never,
+            bulk_nanos: 0,
         }
     }
 }
@@ -133,24 +140,24 @@ impl FairShare {
         }
         if now < usage.steady_until {
             (usage.standing, self.steady_active_until) = (Standing::Steady, now + NEIGHBOUR_ACTIVE_FOR);
-        } else if usage.standing == Standing::Steady || deep_from <= depth {
+        } else if usage.standing == Standing::Steady || BULK_DEPTH_MIN <= depth {
             usage.standing = Standing::Bulk;
         }
         self.current = self.shares_at(now);
     }
 
-    /// Records the answer to a get.
+    /// Records the answer to a get of the connection with this `usage`.
     #[inline]
-    pub(super) fn on_get(&mut self, timings: RequestTimings, now: Instant) {
-        self.gets.add(timings);
-        self.adjust_if_due(now);
+    pub(super) fn on_get(&mut self, usage: &ShareUse, timings: RequestTimings, now: Instant) {
+        let nanos = self.gets.add(timings);
+        self.on_answer(usage, nanos, now);
     }
 
-    /// Records the answer to a write.
+    /// Like [`FairShare::on_get`], for a write.
     #[inline]
-    pub(super) fn on_write(&mut self, timings: RequestTimings, now: Instant) {
-        self.writes.add(timings);
-        self.adjust_if_due(now);
+    pub(super) fn on_write(&mut self, usage: &ShareUse, timings: RequestTimings, now: Instant) {
+        let nanos = self.writes.add(timings);
+        self.on_answer(usage, nanos, now);
     }
 
     #[inline]
@@ -160,7 +167,10 @@ impl FairShare {
     }
 
     #[inline]
-    fn adjust_if_due(&mut self, now: Instant) {
+    fn on_answer(&mut self, usage: &ShareUse, nanos: u64, now: Instant) {
+        if usage.standing == Standing::Bulk {
+            self.bulk_nanos += nanos;
+        }
         if self.changed_at + SHARE_INTERVAL <= now {
             self.adjust(now);
         }
@@ -173,8 +183,9 @@ impl FairShare {
             *gets = next_share(*gets, GETS_SLOW_AFTER <= mean, GETS_SHARE_MIN);
         }
         // By Little's law, the latencies of an interval divided by its length are the mean number in progress.
-        let latencies: Duration = self.gets.sum() + self.writes.sum();
-        let is_crowded = (now - self.changed_at) * REQUESTS_CROWDED <= latencies;
+        let of_bulk = Duration::from_nanos(core::mem::take(&mut self.bulk_nanos));
+        let of_others = self.gets.sum() + self.writes.sum() - of_bulk;
+        let is_crowded = of_others.max((now - self.changed_at) * REQUESTS_CROWDED) <= of_bulk;
         let are_queued = self.gets.are_queued() || self.writes.are_queued();
         let is_protecting = now < self.steady_active_until && !is_planted(Planted::NoBulkShare);
         *bulk = if is_protecting { next_share(*bulk, is_crowded && are_queued, 1) } else { Shares::FREE.bulk };
@@ -209,17 +220,24 @@ mod tests {
                 self.1 = self.1 + MILLI;
                 for client in clients {
                     self.0.on_request(Ticket::from_u64(*client), &mut ShareUse::default(), 1, self.1);
-                    self.0.on_get(self.timings(latency), self.1);
+                    self.0.on_get(&ShareUse::default(), self.timings(latency), self.1);
                 }
             }
             self.0.shares()
         }
 
-        /// Runs `rate` writes a millisecond, for half a second.
+        /// Runs `rate` writes of bulk connections a millisecond, for half a second.
         fn writes(&mut self, rate: usize, latency: Duration) -> Shares {
+            self.writes_beside(rate, 0, latency)
+        }
+
+        /// The same, beside `others` writes a millisecond of other connections.
+        fn writes_beside(&mut self, rate: usize, others: usize, latency: Duration) -> Shares {
+            let (bulk, other) = (ShareUse { standing: Standing::Bulk, ..ShareUse::default() }, ShareUse::default());
             for _ in 0..500 {
                 self.1 = self.1 + MILLI;
-                (0..rate).for_each(|_| self.0.on_write(self.timings(latency), self.1));
+                (0..rate).for_each(|_| self.0.on_write(&bulk, self.timings(latency), self.1));
+                (0..others).for_each(|_| self.0.on_write(&other, self.timings(latency), self.1));
             }
             self.0.on_request(Ticket::from_u64(9), &mut ShareUse::default(), 1, self.1);
             self.0.shares()
@@ -254,7 +272,8 @@ mod tests {
     fn a_connection_is_steady_from_a_shallow_past_until_it_keeps_reaching_its_limit() {
         let (mut shard, usage) = (Played::default(), &mut ShareUse::default());
         assert_eq!(shard.start(usage, GETS_SHARE_MIN - 1, STEADY_AFTER_REQUESTS - 1), Standing::New);
-        assert_eq!(shard.start(usage, GETS_SHARE_MIN, 1000), Standing::Bulk);
+        assert_eq!(shard.start(usage, BULK_DEPTH_MIN - 1, 1000), Standing::New);
+        assert_eq!(shard.start(usage, BULK_DEPTH_MIN, 1), Standing::Bulk);
         assert_eq!(shard.start(usage, GETS_SHARE_MIN - 1, STEADY_AFTER_REQUESTS), Standing::Steady);
         assert_eq!(shard.start(usage, GETS_SHARE_STEADY - 1, 10_000), Standing::Steady);
         assert_eq!(shard.start(usage, GETS_SHARE_STEADY, 1000), Standing::Steady);
@@ -278,12 +297,22 @@ mod tests {
     }
 
     #[test]
+    fn bulk_connections_keep_as_many_requests_in_progress_as_the_others() {
+        for (others, share) in [(5, 1), (20, MAX)] {
+            let mut shard = Played::default();
+            shard.writes(1, MILLI);
+            shard.start(&mut ShareUse::default(), 1, STEADY_AFTER_REQUESTS);
+            assert_eq!(shard.writes_beside(10, others, MILLI * 10).bulk, share);
+        }
+    }
+
+    #[test]
     fn the_bulk_share_spares_new_and_steady_connections() {
         let shares = Shares { gets: GETS_SHARE_MIN, bulk: 1 };
         let has_room =
             |standing, gets, writes| ShareUse { standing, ..ShareUse::default() }.has_room(shares, gets, writes);
         assert!(has_room(Standing::Bulk, 0, 0) && !has_room(Standing::Bulk, 0, 1) && !has_room(Standing::Bulk, 1, 0));
-        assert!(has_room(Standing::New, GETS_SHARE_MIN - 1, 0) && !has_room(Standing::New, GETS_SHARE_MIN, 0));
+        assert!(has_room(Standing::New, BULK_DEPTH_MIN - 1, 0) && !has_room(Standing::New, BULK_DEPTH_MIN, 0));
         assert!(has_room(Standing::Steady, GETS_SHARE_STEADY - 1, 100));
     }
 }

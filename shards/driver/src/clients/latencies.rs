@@ -27,14 +27,16 @@ impl Default for Latencies {
 }
 
 impl Latencies {
+    /// Records an answered request, and returns its latency in nanoseconds.
     #[inline]
-    pub(super) fn add(&mut self, timings: RequestTimings) {
+    pub(super) fn add(&mut self, timings: RequestTimings) -> u64 {
         let nanos = timings.answered.0.saturating_sub(timings.begun.0);
         (self.nanos, self.count) = (self.nanos + nanos, self.count + 1);
         // A request that is answered in the turn in which it began has asked neither disk nor peer.
         if nanos != 0 {
             self.fastest_nanos[0] = self.fastest_nanos[0].min(nanos);
         }
+        nanos
     }
 
     pub(super) fn sum(&self) -> Duration {

@@ -57,12 +57,14 @@ pub const TURN_REQUESTS_MAX: usize = 256;
 /// Gets are slow for the fair share of connections if they take this long on average, from their start to their answer.
 /// The wait before the start and the tail then still fit into the objective of 10 ms.
 pub const GETS_SLOW_AFTER: Duration = Duration::from_millis(2);
-/// The least share of gets of a connection. Batches of this size are already efficient. A connection with this many
-/// requests in progress has a deep pipeline.
+/// The least share of gets of a connection. Batches of this size are already efficient. A connection with fewer
+/// requests in progress can become steady.
 pub const GETS_SHARE_MIN: usize = 16;
+/// The requests in progress from which the bulk share limits a connection that is not steady.
+pub const BULK_DEPTH_MIN: usize = GETS_SHARE_MIN * 3 / 2;
 /// The least share of gets of a steady connection. This many keep a device busy.
 pub const GETS_SHARE_STEADY: usize = 64;
-/// A shard with this many requests in progress is crowded: cold gets or puts of this number are about 2 ms of work.
+/// The requests in progress that bulk connections may always have together: about 2 ms of cold gets or puts.
 pub const REQUESTS_CROWDED: u32 = 16;
 /// Requests count as queued if their mean latency exceeds twice that of the fastest recent one by this much.
 pub const QUEUED_AFTER: Duration = Duration::from_millis(1);

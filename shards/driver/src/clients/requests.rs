@@ -220,12 +220,12 @@ impl Connections {
             connection.in_flight -= 1;
             if call.asked != RequestKind::Get {
                 connection.writes -= 1;
-                self.fair_share.on_write(timings, now);
+                self.fair_share.on_write(&connection.share_use, timings, now);
             } else if is_over_quota {
                 connection.gets -= 1;
             } else {
                 connection.note_found(bytes);
-                self.fair_share.on_get(timings, now);
+                self.fair_share.on_get(&connection.share_use, timings, now);
                 let limiter = self.accounts.get_mut(connection.account).limiter.as_mut();
                 limiter.into_iter().for_each(|limiter| limiter.on_get_answered(bytes as u64));
             }
