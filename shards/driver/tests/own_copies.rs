@@ -159,6 +159,7 @@ fn a_get_that_other_replicas_have_to_answer_too_is_begun() {
     };
     let levels = [Level::Default, Level::Quorum, Level::Count(2), Level::All, Level::One, Level::Count(1)];
     assert_eq!(levels.map(|level| answered(&mut shard, level)), [false, false, false, false, true, true]);
+    assert_eq!(levels.map(|level| shard.needs_peers(b"default", level)), [true, true, true, true, false, false]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use rondo_protocol::ring::{KeyRef, Token};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::reply::DataReply;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::wire::{GetFrame, HEADER_BYTES};
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
@@ -28,6 +28,12 @@ pub trait LocalReads {
 
     /// Prefetches the objects with these tokens into the CPU cache.
     fn prefetch(&self, tokens: &[Token]);
+
+    /// True if gets of this keyspace and level usually wait for another replica. It is a hint: such gets become regular
+    /// requests without a look into memory.
+    fn needs_peers(&self, _keyspace: &[u8], _level: Level) -> bool {
+        false
+    }
 
     /// Answers a get that needs no other replica. Returns `None` if the get must be submitted as a regular request.
     fn answer_get(
@@ -93,6 +99,8 @@ impl Connections {
         let (mut charged, mut charged_bytes) = (0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());
         let (admission, mut awaits_other_shard, mut is_cut) = (self.admission(), false, false);
+        // The keyspace and level of the last get that needs other replicas.
+        let mut with_peers = None;
         for get in gets[..count].iter().flatten() {
             let Some(connection) = self.all.get_mut(client) else { break };
             if !connection.has_room(admission) || !codec.may_answer(get.key.token()) {
@@ -102,7 +110,9 @@ impl Connections {
             if connection.outgoing.is_empty() {
                 room = room.max(ANSWER_BYTES_SMALL);
             }
-            let answer = own.answer_get(now, principal, get.key, get.options);
+            let kind = (get.key.keyspace(), get.options.level);
+            let needs_peers = C::BEGINS_REQUESTS && with_peers == Some(kind);
+            let answer = if needs_peers { None } else { own.answer_get(now, principal, get.key, get.options) };
             let Some(answer) = answer.as_ref().filter(|answer| found_bytes(&answer.reply) <= room) else {
                 if !C::BEGINS_REQUESTS {
                     is_cut = true;
@@ -117,6 +127,13 @@ impl Connections {
                 if let Some(request) = self.begin_request(frame, request, now.instant) {
                     awaits_other_shard |= self.is_elsewhere(get.key.token());
                     self.begun.push_back(request);
+                }
+                if needs_peers || own.needs_peers(kind.0, kind.1) {
+                    with_peers = Some(kind);
+                } else if !self.is_elsewhere(get.key.token()) {
+                    // This shard may answer the get at once, with a large value. The next get must wait for that.
+                    is_cut = true;
+                    break;
                 }
                 continue;
             };
@@ -138,7 +155,7 @@ impl Connections {
             answered += 1;
         }
         self.note_gets(place, answered, now);
-        self.turn.lookahead.note_batch(taken, is_cut);
+        self.turn.lookahead.note_batch(taken - usize::from(is_cut && C::BEGINS_REQUESTS), is_cut);
         self.turn.begun += taken;
         keys.clear();
         self.routed_keys = keys;

@@ -1,8 +1,8 @@
 //! Decides how many gets of a connection are decoded and prefetched together.
 //!
-//! A batch of Redis gets ends at the first one that cannot be answered from memory, and the later ones must be decoded
-//! again in the next batch. To limit this wasted work, batches are large while most gets are answered from memory, and
-//! small otherwise.
+//! A batch ends at the first get that this shard can answer alone, but not from memory. That get's answer may be large,
+//! so the later gets wait for it, and must be decoded again in the next batch. To limit this wasted work, batches are
+//! large while few gets end them, and small otherwise.
 
 use rondo_storage::FETCHED_TOGETHER_MAX;
 

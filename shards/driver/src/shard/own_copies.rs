@@ -18,7 +18,7 @@ use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::{CoverAsk, FetchAnswer, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Receipt};
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::{ClientRequest, ShardCore};
 use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 
@@ -63,6 +63,14 @@ impl LocalReads for Shard {
         let mut places = [0; FETCHED_TOGETHER_MAX];
         places.iter_mut().zip(tokens).for_each(|(place, token)| *place = token.0);
         self.store.prefetch(&places[..tokens.len().min(FETCHED_TOGETHER_MAX)], Purpose::Read);
+    }
+
+    fn needs_peers(&self, keyspace: &[u8], level: Level) -> bool {
+        let view = Shard::view(self);
+        let Some((keyspace, copies)) = view.place(keyspace) else { return false };
+        let replicas = copies.ring.min(u8::try_from(view.ring.nodes().len()).unwrap_or(u8::MAX));
+        let level = if level == Level::Default { keyspace.read } else { level };
+        level.required(replicas).is_some_and(|required| 1 < required)
     }
 
     #[inline]

@@ -56,7 +56,11 @@ impl LocalReads for Copies {
         self.fetched_ahead.set(self.fetched_ahead.get() + tokens.len());
     }
 
-    fn answer_get(&mut self, _: Now, _: Principal, key: KeyRef<'_>, _: RequestOptions) -> Option<OwnAnswer<'_>> {
+    /// Acts like one of several replicas, which cannot answer a linearizable get.
+    fn answer_get(&mut self, _: Now, _: Principal, key: KeyRef<'_>, options: RequestOptions) -> Option<OwnAnswer<'_>> {
+        if self.view.place(key.keyspace())?.0.policy == ConflictPolicy::Register && !options.takes_any_copy {
+            return None;
+        }
         let object = self.at_once.get(key.routed())?.clone();
         let reply = DataReply::Found { receipt: Receipt::default(), token_low: 0, object };
         Some(OwnAnswer { reply, kept: None })
