@@ -3,7 +3,7 @@
 //!
 //! The core, the disk, the links and the peers all serve requests in the order of their arrival. One connection with a
 //! thousand requests in progress would make every other connection wait for all of them. A fixed low limit would cost a
-//! pipeline its throughput, so there are two limits that follow the latency. Each halves while requests are slow, and
+//! pipeline its throughput, so there are two limits that follow the latency. Each falls quickly while requests are slow, and
 //! grows while they are not.
 //!
 //! The *share of gets* is the same for all connections. It applies while another connection is active, because
@@ -16,12 +16,12 @@
 //! 1. It may have [`GETS_SHARE_STEADY`] gets in progress, whatever the share.
 //! 2. While it is active, the *bulk share* limits the gets and writes of the connections that have had a deep pipeline
 //!    and are not steady. That share falls while requests queue, down to one request. All floods together keep
-//!    [`REQUESTS_CROWDED`] requests in progress, or as many as the other connections have, and take turns.
+//!    [`REQUESTS_CROWDED`] requests in progress, or half as many as the other connections, and take turns.
 //! 3. It stops being steady if it keeps reaching its limit for [`STEADY_FOR`].
 //!
 //! A limited connection cannot show that it needs little, so its standing lasts as long as the crowd does. Equal
 //! programs must therefore not fall on different sides by chance. The depth that makes a connection bulk is well above
-//! the one that lets it become steady, and bulk connections are never limited to less than half of a shard.
+//! the one that lets it become steady, and bulk connections are never limited to less than a third of a shard.
 
 use core::time::Duration;
 
@@ -33,8 +33,8 @@ use rondo_protocol::ticket::Ticket;
 
 use super::latencies::Latencies;
 use super::limits::{
-    BULK_DEPTH_MIN, GETS_SHARE_MIN, GETS_SHARE_STEADY, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR, REQUESTS_CROWDED,
-    SHARE_INTERVAL, STEADY_AFTER_REQUESTS, STEADY_FOR,
+    BULK_DEPTH_MIN, BULK_SHARE_DIVISOR_MAX, GETS_SHARE_MIN, GETS_SHARE_STEADY, GETS_SLOW_AFTER, NEIGHBOUR_ACTIVE_FOR,
+    REQUESTS_CROWDED, SHARE_INTERVAL, STEADY_AFTER_REQUESTS, STEADY_FOR,
 };
 
 /// The limits on the requests in progress of a connection. At its limit, a connection goes on with its next answer.
@@ -180,26 +180,28 @@ impl FairShare {
     fn adjust(&mut self, now: Instant) {
         let Shares { gets, bulk } = &mut self.contended;
         if let Some(mean) = self.gets.mean() {
-            *gets = next_share(*gets, GETS_SLOW_AFTER <= mean, GETS_SHARE_MIN);
+            *gets = if GETS_SLOW_AFTER <= mean { (*gets / 2).max(GETS_SHARE_MIN) } else { grown(*gets) };
         }
         // By Little's law, the latencies of an interval divided by its length are the mean number in progress.
         let of_bulk = Duration::from_nanos(core::mem::take(&mut self.bulk_nanos));
         let of_others = self.gets.sum() + self.writes.sum() - of_bulk;
-        let is_crowded = of_others.max((now - self.changed_at) * REQUESTS_CROWDED) <= of_bulk;
+        let allowed = (of_others / 2).max((now - self.changed_at) * REQUESTS_CROWDED);
         let are_queued = self.gets.are_queued() || self.writes.are_queued();
         let is_protecting = now < self.steady_active_until && !is_planted(Planted::NoBulkShare);
-        *bulk = if is_protecting { next_share(*bulk, is_crowded && are_queued, 1) } else { Shares::FREE.bulk };
+        *bulk = match (of_bulk.as_nanos() / allowed.as_nanos()) as usize {
+            _ if !is_protecting => Shares::FREE.bulk,
+            // Each step takes as long as the queue, so halving alone would need half a second when a flood begins.
+            excess @ 1.. if are_queued => (*bulk / excess.clamp(2, BULK_SHARE_DIVISOR_MAX)).max(1),
+            _ => grown(*bulk),
+        };
         self.gets.end_interval(now);
         self.writes.end_interval(now);
         (self.changed_at, self.current) = (now, self.shares_at(now));
     }
 }
 
-fn next_share(share: usize, is_too_large: bool, least: usize) -> usize {
-    match is_too_large {
-        true => (share / 2).max(least),
-        false => (share + share.div_ceil(GETS_SHARE_MIN)).min(CONNECTION_IN_FLIGHT_MAX),
-    }
+fn grown(share: usize) -> usize {
+    (share + share.div_ceil(GETS_SHARE_MIN)).min(CONNECTION_IN_FLIGHT_MAX)
 }
 
 #[cfg(test)]
@@ -297,8 +299,8 @@ mod tests {
     }
 
     #[test]
-    fn bulk_connections_keep_as_many_requests_in_progress_as_the_others() {
-        for (others, share) in [(5, 1), (20, MAX)] {
+    fn bulk_connections_keep_half_as_many_requests_in_progress_as_the_others() {
+        for (others, share) in [(15, 1), (25, MAX)] {
             let mut shard = Played::default();
             shard.writes(1, MILLI);
             shard.start(&mut ShareUse::default(), 1, STEADY_AFTER_REQUESTS);

@@ -62,6 +62,8 @@ pub const GETS_SLOW_AFTER: Duration = Duration::from_millis(2);
 pub const GETS_SHARE_MIN: usize = 16;
 /// The requests in progress from which the bulk share limits a connection that is not steady.
 pub const BULK_DEPTH_MIN: usize = GETS_SHARE_MIN * 3 / 2;
+/// The bulk share falls by at most this factor in one interval, which takes it from its maximum to one in three.
+pub const BULK_SHARE_DIVISOR_MAX: usize = 16;
 /// The least share of gets of a steady connection. This many keep a device busy.
 pub const GETS_SHARE_STEADY: usize = 64;
 /// The requests in progress that bulk connections may always have together: about 2 ms of cold gets or puts.
