@@ -366,6 +366,9 @@ pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
 /// only what the other replica has written since the previous one. After a restart, repair therefore has to revisit at
 /// most one interval of earlier writes.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
+/// For how long a replica relies on the news that another one has written nothing. A write that was missed after a
+/// quiet time can take this much longer than [`CURSOR_INTERVAL`] to arrive.
+pub const LOG_END_FRESH_FOR: Duration = Duration::from_secs(5);
 /// One in so many gets that send a repair cursor has a covered answer checked against the replica's object.
 pub const COVERS_PER_CHECK: usize = 100;
 /// The number of restarts across which a shard's log positions stay valid for incremental repair. Other replicas

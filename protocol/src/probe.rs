@@ -18,6 +18,8 @@ macro_rules! probes {
 probes! {
     PullOutOfTime,
     CursorRefused,
+    /// The round leaves out a pull, because its source has written nothing.
+    QuietPairSkipped,
     /// A pull has a cursor, but the link to its source has a version without cursors.
     CursorAtOldPeer,
     ObjectsAnswerFull,

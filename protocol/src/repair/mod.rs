@@ -64,6 +64,10 @@ pub use wounds::state::Wounded;
 pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::count_once(operations, cx);
     dropped_keyspaces::remove_once(operations, cx);
+    // Unused Merkle leaves are dropped at the end of a pull, so the round rests only once there are none.
+    if cx.state.repair.fingerprints.bytes() == 0 {
+        cx.state.repair.scheduler.skip_quiet_pairs(cx.now.instant);
+    }
     while cx.state.repair.may_pull() && !cx.state.is_stopping {
         let Some(task) = cx.state.repair.scheduler.next(cx.now.instant) else { break };
         pull::begin(task, operations, cx);

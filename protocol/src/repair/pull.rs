@@ -182,6 +182,9 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     let was_non_voting = repair.scheduler.is_mute();
     repair.scheduler.ended(task, true, cx.now.instant);
     repair.scheduler.set_position(task.group, task.source, pull.reached());
+    if let Some(position) = pull.reached() {
+        repair.scheduler.note_log_end(task, source, position.cursor);
+    }
     cx.state.stats.pulls_by_cursor += u64::from(is_caught_up);
     if repair.scheduler.has_all_cursors(task.group) {
         repair.fingerprints.release(task.group, cx.now.instant);

@@ -2,7 +2,7 @@
 //!
 //! A *pair* is a replica group that this shard stores, plus one other replica of that group. Pairs are pulled in the
 //! order of [`Urgency`]. In addition, each pair is pulled once per [`REPAIR_INTERVAL`] regardless of urgent work, and
-//! once per [`CURSOR_INTERVAL`] if it has a repair cursor.
+//! once per [`CURSOR_INTERVAL`] if it has a repair cursor and its source may have written something.
 
 use core::num::NonZeroU16;
 use core::ops::Range;
@@ -21,11 +21,13 @@ use crate::view::ClusterView;
 pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
+use quiet::LogEnd;
 use unreachable::Checks;
 
 mod cursors;
 mod missed;
 mod pair;
+mod quiet;
 #[cfg(test)]
 mod tests;
 mod unreachable;
@@ -102,6 +104,7 @@ pub(crate) struct RepairScheduler {
     round_place: usize,
     cursor_round_at: Instant,
     cursor_round_place: usize,
+    log_ends: BTreeMap<PeerShard, LogEnd>,
 }
 
 impl RepairScheduler {

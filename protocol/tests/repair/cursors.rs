@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use rondo_protocol::event::Event;
-use rondo_protocol::limits::{CURSOR_INTERVAL, LEAVES_UNUSED_AFTER, NAMED_CHANGES};
+use rondo_protocol::limits::{CURSOR_INTERVAL, LEAVES_UNUSED_AFTER, LOG_END_FRESH_FOR, NAMED_CHANGES};
 use rondo_protocol::repair::RepairCommand;
 use rondo_protocol::ring::TokenRange;
 use rondo_protocol::ticket::Lsn;
@@ -95,6 +95,27 @@ fn the_round_brings_many_changes_range_by_range_and_the_leaves_are_dropped() {
     world.pass(CURSOR_INTERVAL);
     assert_eq!(world.stats(1).repair_scanned_keys, idle.repair_scanned_keys);
     assert!(idle.pulls_by_cursor < world.stats(1).pulls_by_cursor);
+}
+
+#[test]
+fn an_idle_round_asks_only_now_and_then_and_still_brings_a_missed_write_in_time() {
+    let mut world = Shape { bits: 7, ..Shape::default() }.build();
+    world.open_links(&[]);
+    world.repair();
+    write(&mut world, 0..2, 0..500, -5000);
+    world.pass(LEAVES_UNUSED_AFTER + 2 * CURSOR_INTERVAL);
+    assert_eq!((world.stats(1).pairs_with_cursor, world.stats(1).fingerprint_bytes), (128, 0));
+    let before = world.stats(1).pulls_by_cursor;
+    world.pass(CURSOR_INTERVAL);
+    let pulls = world.stats(1).pulls_by_cursor - before;
+    assert!((11..=13).contains(&pulls), "{pulls} pulls in an idle minute");
+    // Writes to all virtual nodes are missed, each time at another moment of the rest.
+    for round in 1..=5 {
+        write(&mut world, 0..1, 500 * round..500 * (round + 1), -5000);
+        world.pass(CURSOR_INTERVAL + LOG_END_FRESH_FOR + Duration::from_secs(1));
+        assert_equal(&world);
+        world.pass(2 * CURSOR_INTERVAL);
+    }
 }
 
 #[test]

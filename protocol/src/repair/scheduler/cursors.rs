@@ -1,6 +1,8 @@
 //! Schedules incremental repair. A repair cursor records how much of another replica's log has been merged. This module
 //! stores the cursors, and schedules frequent fetches of the changes after them.
 
+use core::time::Duration;
+
 use super::{PullTask, RepairScheduler, Urgency};
 use crate::limits::CURSOR_INTERVAL;
 use crate::node::NodeId;
@@ -73,11 +75,19 @@ impl RepairScheduler {
         if self.next_cursor_round().is_none_or(|at| now < at) {
             return None;
         }
-        let gap = CURSOR_INTERVAL / u32::try_from(self.tally.cursors).unwrap_or(u32::MAX);
-        self.cursor_round_at = now + gap;
-        let mut places = (1..=self.pairs.len()).map(|step| (self.cursor_round_place + step) % self.pairs.len());
-        self.cursor_round_place = places.find(|place| self.pairs[*place].position.is_some())?;
+        self.cursor_round_at = now + self.cursor_round_gap();
+        self.cursor_round_place = self.next_place_with_cursor()?;
         if self.must_wait(self.cursor_round_place) { None } else { self.start_of_round(self.cursor_round_place, now) }
+    }
+
+    /// The time between two pulls of the round. At least one pair must have a cursor.
+    pub(super) fn cursor_round_gap(&self) -> Duration {
+        CURSOR_INTERVAL / u32::try_from(self.tally.cursors).unwrap_or(u32::MAX)
+    }
+
+    pub(super) fn next_place_with_cursor(&self) -> Option<usize> {
+        let mut places = (1..=self.pairs.len()).map(|step| (self.cursor_round_place + step) % self.pairs.len());
+        places.find(|place| self.pairs[*place].position.is_some())
     }
 
     pub(super) fn next_cursor_round(&self) -> Option<Instant> {

@@ -1,7 +1,7 @@
 //! The repair state of one pair: a replica group of this shard, and another replica (the source) to pull it from.
 
 use super::{PullPosition, PullTask, Urgency};
-use crate::node::NodeId;
+use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
 
@@ -9,6 +9,8 @@ use crate::ring::ReplicaGroup;
 pub(super) struct Pair {
     pub(super) group: ReplicaGroup,
     pub(super) source: NodeId,
+    /// The shard of the source that gave the latest cursor. `None` before the first pull under this cluster view.
+    pub(super) source_shard: Option<PeerShard>,
     /// True if a repair pull from this source replica has succeeded. Reset when this replica restarts or may have
     /// missed writes.
     pub(super) is_pulled: bool,
@@ -63,6 +65,7 @@ impl Pair {
         Pair {
             group,
             source,
+            source_shard: None,
             is_pulled: false,
             is_heard_whole: false,
             is_owed: false,
