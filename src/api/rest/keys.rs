@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::http::header::{self, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, request::Parts};
 use axum::response::{IntoResponse, Response};
@@ -18,7 +19,7 @@ use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
 use super::json::{found_json, json_size};
 use super::method::other_method;
-use super::tags::{Conditions, state_of, tag_of_json};
+use super::tags::{Conditions, state_of, tag_of_json, tag_of_value};
 use super::{list, watch};
 use crate::api::callers::RequestOrigin;
 use crate::api::execution::{Execution, raw_size};
@@ -35,6 +36,8 @@ const RECEIPT: HeaderName = HeaderName::from_static("rondo-receipt");
 const NUMBER_BYTES_MAX: usize = 32;
 /// The header with the number of values that a key has after a write.
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
+/// The most headers of a response with a value, with those that the server adds.
+const HEADERS_MAX: usize = 10;
 
 pub(super) async fn serve(
     rest: &Arc<Rest>,
@@ -116,10 +119,13 @@ async fn write(
         }
     };
     let mut headers = headers_of(client, &written.context, &written.receipt);
+    if !written.context.is_empty() {
+        headers.insert(header::ETAG, text_header(tag_of_value(&state_of(&written.context))));
+    }
     headers.insert(VERSIONS, written.versions.into());
     Ok(match sum {
         Some(sum) => (headers, sum.to_vec()).into_response(),
-        None => (status, headers).into_response(),
+        None => response(status, headers, Body::empty()),
     })
 }
 
@@ -141,30 +147,39 @@ async fn get(
     // HTTP caches must check with the server before they reuse this response.
     about.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     about.insert(header::VARY, HeaderValue::from_static("accept"));
-    if !found.is_found() {
-        return Ok((about, Problem::not_found(&found.context)).into_response());
-    }
-    if !conditions.allow_read(&found) {
-        return Ok((about, Problem::conflict(found.context)).into_response());
+    let state = state_of(&found.context);
+    if !found.is_found() || !conditions.allow_read(&found) {
+        if !found.context.is_empty() {
+            about.insert(header::ETAG, text_header(tag_of_value(&state)));
+        }
+        let problem =
+            if found.is_found() { Problem::conflict(found.context) } else { Problem::not_found(&found.context) };
+        return Ok((about, problem).into_response());
     }
     let is_json = found.values.len() > 1 || prefers_json;
     let json = is_json.then(|| found_json(&found).to_string());
-    let state = state_of(&found.context);
-    let tag = json.as_ref().map_or_else(|| format!("\"{state}\""), |json| tag_of_json(&state, json));
-    let held = conditions.matches_none.and_then(|tags| tags.find(&state, is_json, &tag));
-    about.insert(header::ETAG, text_header(held.as_deref().unwrap_or(&tag)));
-    if held.is_some() {
-        return Ok((StatusCode::NOT_MODIFIED, about).into_response());
+    let tag = json.as_ref().map_or_else(|| tag_of_value(&state), |json| tag_of_json(&state, json));
+    if let Some(held) = conditions.matches_none.and_then(|tags| tags.find(&state, is_json, &tag)) {
+        about.insert(header::ETAG, text_header(held));
+        return Ok(response(StatusCode::NOT_MODIFIED, about, Body::empty()));
     }
+    about.insert(header::ETAG, text_header(tag));
     if let Some(json) = json {
         let status = if found.values.len() == 1 { StatusCode::OK } else { StatusCode::MULTIPLE_CHOICES };
         about.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        return Ok((status, about, body_of(head, space, vec![exact(json)], None)).into_response());
+        return Ok(response(status, about, body_of(head, space, vec![exact(json)], None)));
     }
     about.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     // A browser must not execute content that another client has stored.
     about.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    Ok((about, body_of(head, space, found.values, None)).into_response())
+    Ok(response(StatusCode::OK, about, body_of(head, space, found.values, None)))
+}
+
+/// Builds a response that takes `headers` as they are. A tuple's `into_response` would hash them into a second map.
+fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
+    let mut response = Response::new(body);
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    response
 }
 
 /// Returns the size in bytes of a key's values in a response. A single value is sent raw. Several concurrent values
@@ -173,26 +188,23 @@ fn size_unless_siblings(values: &[Bytes]) -> usize {
     if values.len() == 1 { raw_size(values) } else { json_size(values) }
 }
 
-fn text_header(text: &str) -> HeaderValue {
+fn text_header(text: String) -> HeaderValue {
     HeaderValue::try_from(text).expect("printable characters")
 }
 
+/// The context and the receipt, in a map with room for the other headers of a response.
 fn headers_of(client: &Client, context: &Context, receipt: &Receipt) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    if !context.is_empty() {
-        // A context identifies a state of the key uniquely, so it can serve as the ETag.
-        headers.insert(header::ETAG, text_header(&format!("\"{}\"", state_of(context))));
-        let text = context_text(context);
-        if text.len() <= REST_CONTEXT_HEADER_BYTES_MAX {
-            headers.insert(CONTEXT, text_header(&text));
-        }
+    let mut headers = HeaderMap::with_capacity(HEADERS_MAX);
+    let text = context_text(context);
+    if !context.is_empty() && text.len() <= REST_CONTEXT_HEADER_BYTES_MAX {
+        headers.insert(CONTEXT, text_header(text));
     }
     let Receipt { coordinator, replicas, required, answered, strict, .. } = receipt;
     let routing = client.routing();
     let node = routing.node(*coordinator).map_or_else(|| coordinator.to_string(), |node| node.name.clone());
     let quorum = if *strict { "strict" } else { "sloppy" };
     let receipt = format!("answered={answered}/{replicas}; required={required}; quorum={quorum}; node={node}");
-    headers.insert(RECEIPT, text_header(&receipt));
+    headers.insert(RECEIPT, text_header(receipt));
     headers
 }
 

@@ -21,6 +21,11 @@ pub(super) fn state_of(context: &Context) -> String {
     if text.len() <= REST_CONTEXT_HEADER_BYTES_MAX { text } else { format!("{:016x}", xxh3_64(context.as_bytes())) }
 }
 
+/// Builds the entity tag (ETag) for a raw value. The causal context identifies a state of the key, so `state` suffices.
+pub(super) fn tag_of_value(state: &str) -> String {
+    ["\"", state, "\""].concat()
+}
+
 /// Builds the entity tag (ETag) for the JSON response `json`. It joins `state`, the tag of the key's causal context,
 /// with a hash of the JSON.
 pub(super) fn tag_of_json(state: &str, json: &str) -> String {
