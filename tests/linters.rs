@@ -33,6 +33,9 @@ fn go_passes_gofmt_and_vet() {
         assert_eq!(succeed(Command::new("gofmt").arg("-l").arg(&module)), "", "these files need gofmt");
         succeed(&mut go(module, &["vet", "./..."]));
     }
+    // The programs of the benchmarks need libraries from Debian, so each is vetted when its benchmark builds it.
+    let benchmarks = concat!(env!("CARGO_MANIFEST_DIR"), "/xtask/src/bench");
+    assert_eq!(succeed(Command::new("gofmt").args(["-l", benchmarks])), "", "these files need gofmt");
 }
 
 #[test]

@@ -7,57 +7,23 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
-
-use serde_json::Value;
+use std::time::Instant;
 
 use super::Setup;
+use super::loaded::{CALM_RATE, CURSOR_TIME, Cost, Loaded, QUIET_FOR, keys, times};
 use super::server::LimitedServer;
-use crate::bench::harness::load_generator::{LoadGenerator, VALUE_BYTES, number, without_failures};
-use crate::bench::harness::process::{Usage, settle};
-use crate::bench::harness::resources::OBJECT_OVERHEAD_BYTES;
+use crate::bench::harness::process::settle;
 use crate::bench::harness::say;
 use crate::bench::harness::statistics::median;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
 use crate::proc::output;
-use crate::servers::{Cluster, series, wait_within};
 
 /// Three clusters of three nodes.
 pub(super) const COPIES_ON_DISK: u64 = 9;
 const TURNS: usize = 3;
-const CONNECTIONS: usize = 48;
 /// The requests a second of three shards in the example of `docs/capacity.md`.
 const SHARD_RATE: u64 = 12_500;
-/// The rate at which latencies are compared.
-const CALM_RATE: u64 = 4000;
-/// Every repair cursor advances within this time.
-const CURSOR_TIME: Duration = Duration::from_secs(65);
-const QUIET_FOR: Duration = Duration::from_secs(2);
-/// Shards publish their counters within this time.
-const REPORT_TIME: Duration = Duration::from_millis(400);
-
-/// The number of keys whose values are four times the memory of a node.
-pub(super) fn keys(memory_mib: u64) -> u64 {
-    4 * (memory_mib << 20) / VALUE_BYTES as u64
-}
-
-/// A cluster that holds all keys.
-struct Loaded {
-    cluster: Cluster,
-    generator: LoadGenerator,
-    /// The CPU of all nodes for one key of the load, with its checkpoints and merges.
-    load_micros: f64,
-}
-
-/// The cost of one request, on all nodes together.
-#[derive(Clone, Copy)]
-struct Cost {
-    device_reads: f64,
-    cpu_micros: f64,
-    cross_rack_bytes: f64,
-    get_p99_millis: f64,
-}
 
 const UNKNOWN: Cost =
     Cost { device_reads: f64::NAN, cpu_micros: f64::NAN, cross_rack_bytes: f64::NAN, get_p99_millis: f64::NAN };
@@ -120,10 +86,6 @@ fn measure_requests(setup: &Setup<'_>, clusters: [Option<&Loaded>; 3], report: &
     Ok(())
 }
 
-fn times(what: &str, figure: f64, base: f64, most: f64) -> Row {
-    Row::new(what, figure / base, "x").with_goal(Goal::AtMost(most))
-}
-
 /// Measures requests with this share of gets on each cluster in turn, at `rate` or else at the highest one.
 fn in_turns(
     setup: &Setup<'_>,
@@ -147,63 +109,6 @@ fn in_turns(
             get_p99_millis: of(|cost| cost.get_p99_millis),
         }
     }))
-}
-
-impl Loaded {
-    fn start(
-        setup: &Setup<'_>,
-        program: &Path,
-        (keys, is_json): (u64, bool),
-        is_compressed: bool,
-    ) -> Result<Loaded, String> {
-        say(&format!("{}: loading {keys} keys{}", program.display(), if is_compressed { ", compressed" } else { "" }));
-        let cluster = Cluster::start_limited(program, 3, &["--redis-listen="], Some(setup.resources.memory_mib))?;
-        cluster.wait_until_in_sync()?;
-        if is_compressed {
-            let admin = format!("--admin={}", cluster.admin());
-            output(Command::new(program).args(["keyspace", "alter", "default", "--compression=zstd", &admin]))?;
-        }
-        let generator = setup.harness.load_generator(&cluster, keys).with_json(is_json);
-        let mut loaded = Loaded { cluster, generator, load_micros: 0.0 };
-        let before = Usage::of(&loaded.cluster.pids())?;
-        loaded.generator.load().map_err(|error| loaded.cluster.with_logs(error))?;
-        wait_within("the repair", setup.resources.wait_limit, || loaded.cluster.is_in_sync())?;
-        settle(&loaded.cluster.pids(), QUIET_FOR, setup.resources.wait_limit)?;
-        loaded.load_micros = (Usage::of(&loaded.cluster.pids())?.cpu_micros - before.cpu_micros) / keys as f64;
-        Ok(loaded)
-    }
-
-    /// The sum of a metric over all nodes.
-    fn sum(&self, name: &str) -> f64 {
-        self.cluster.admins().iter().flat_map(|admin| series(*admin, name)).sum()
-    }
-
-    /// The disk bytes of one copy of a key, among those that have left the memtables.
-    fn key_bytes(&self, keys: u64) -> f64 {
-        let in_memory = self.sum("rondo_memtable_bytes") / (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) as f64;
-        self.sum("rondo_store_disk_bytes") / (3.0 * keys as f64 - in_memory)
-    }
-
-    fn cost(&self, setup: &Setup<'_>, reads: f64, rate: Option<u64>) -> Result<Cost, String> {
-        let counters = || {
-            thread::sleep(REPORT_TIME);
-            let looked_up = self.sum("rondo_store_device_reads_total") + self.sum("rondo_store_slow_lookups_total");
-            (looked_up, self.sum("rondo_cross_rack_sent_bytes_total"))
-        };
-        let (before, used) = (counters(), Usage::of(&self.cluster.pids())?);
-        let result: Value = match rate {
-            Some(rate) => without_failures(self.generator.open_loop(reads, CONNECTIONS, setup.case_seconds, rate)?)?,
-            None => self.generator.closed_loop(reads, CONNECTIONS, setup.case_seconds)?,
-        };
-        let (cpu_micros, after) = (Usage::of(&self.cluster.pids())?.cpu_micros - used.cpu_micros, counters());
-        let done = number(&result, "done");
-        Ok(Cost {
-            device_reads: (after.0 - before.0) / done,
-            cpu_micros: cpu_micros / done,
-            cross_rack_bytes: (after.1 - before.1) / done,
-            get_p99_millis: number(&result["get"], "p99_micros") / 1e3,
-        })
-    }
 }
 
 /// The bytes of Kvrocks' data files for a JSON record, after a full compaction. Its shipped configuration file

@@ -5,7 +5,11 @@
 
 mod cluster;
 mod cost;
+mod floor;
+mod loaded;
+mod mongodb;
 mod one_shard;
+mod quorum;
 mod scaling;
 mod server;
 
@@ -25,6 +29,8 @@ const KEYS: u64 = 8_000_000;
 const SMALL_VALUE_BYTES: usize = 200;
 /// The size of the load generator's keys, in bytes.
 const KEY_BYTES: usize = 16;
+/// The copies of a key in two clusters of three nodes.
+const TWO_CLUSTERS_COPIES: u64 = 6;
 
 /// Options of `--only big`.
 #[derive(Args)]
@@ -51,6 +57,9 @@ pub struct BigOptions {
     /// The Kvrocks program, or `none` [default: kvrocks on the PATH, if it is there]
     #[arg(long, value_name = "PROGRAM", env = "KVROCKS")]
     kvrocks: Option<PathBuf>,
+    /// The server of MongoDB, 5.3 or later.
+    #[arg(long, value_name = "PROGRAM", env = "MONGOD", default_value = "mongod")]
+    mongod: PathBuf,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -69,6 +78,10 @@ enum Rows {
     Cluster,
     /// Three nodes: device reads, CPU and space, with and without compression, in turns with the program of --beside.
     Cost,
+    /// Three nodes: CPU, highest rates, floods and rest, in turns with the floor and the program of --beside.
+    Quorum,
+    /// Three nodes beside a replica set of MongoDB: CPU, latency, space, a hung and a killed node.
+    Mongodb,
 }
 
 impl BigOptions {
@@ -81,12 +94,13 @@ impl BigOptions {
     }
 
     /// The disk space for the largest chosen part: its data, 50 % more for merges, and a gigabyte for logs.
-    fn disk_bytes_needed(&self, keys: u64, memory_mib: u64) -> u64 {
+    fn disk_bytes_needed(&self, [keys, pair_keys]: [u64; 2], memory_mib: u64) -> u64 {
         let parts = [
             (self.wants_one_shard(), keys, VALUE_BYTES),
             (self.wants(Rows::Scaling), self.scaling_keys.saturating_mul(10), SMALL_VALUE_BYTES),
             (self.wants(Rows::Cluster), self.cluster_keys.saturating_mul(3), VALUE_BYTES),
-            (self.wants(Rows::Cost), cost::COPIES_ON_DISK * cost::keys(memory_mib), VALUE_BYTES),
+            (self.wants(Rows::Cost), cost::COPIES_ON_DISK * loaded::keys(memory_mib), VALUE_BYTES),
+            (self.wants(Rows::Quorum) || self.wants(Rows::Mongodb), TWO_CLUSTERS_COPIES * pair_keys, VALUE_BYTES),
         ];
         let data = parts.into_iter().filter(|(is_wanted, ..)| *is_wanted);
         let data = data.map(|(_, keys, value)| keys.saturating_mul(value as u64 + OBJECT_OVERHEAD_BYTES)).max();
@@ -101,6 +115,8 @@ struct Setup<'a> {
     resources: Resources,
     /// The number of 1 KB keys for load, get, mix and job.
     keys: u64,
+    /// The same where two clusters take turns: for quorum and mongodb.
+    pair_keys: u64,
     case_seconds: u64,
     mix_seconds: u64,
 }
@@ -114,16 +130,18 @@ pub fn measure(
 ) -> Result<(), String> {
     let shortened = |seconds: u64| if harness.is_quick { seconds / 10 } else { seconds }.max(1);
     let (case_seconds, mix_seconds) = (shortened(options.case_seconds), shortened(options.mix_seconds));
-    let keys = limits.keys.unwrap_or(KEYS);
-    let resources = Resources::new(limits, options.disk_bytes_needed(keys, limits.memory_mib))?;
-    let setup = Setup { options, harness, resources, keys, case_seconds, mix_seconds };
+    let [keys, pair_keys] = [KEYS, loaded::keys(limits.memory_mib)].map(|default| limits.keys.unwrap_or(default));
+    let resources = Resources::new(limits, options.disk_bytes_needed([keys, pair_keys], limits.memory_mib))?;
+    let setup = Setup { options, harness, resources, keys, pair_keys, case_seconds, mix_seconds };
 
     type Part = fn(&Setup<'_>, &mut Report) -> Result<(), String>;
-    let parts: [(bool, Part); 4] = [
+    let parts: [(bool, Part); 6] = [
         (options.wants_one_shard(), one_shard::measure),
         (options.wants(Rows::Scaling), scaling::measure),
         (options.wants(Rows::Cluster), cluster::measure),
         (options.wants(Rows::Cost), cost::measure),
+        (options.wants(Rows::Quorum), quorum::measure),
+        (options.wants(Rows::Mongodb), mongodb::measure),
     ];
     let wanted = parts.into_iter().filter(|(is_wanted, _)| *is_wanted && check_interrupt().is_ok());
     let errors: Vec<String> = wanted.filter_map(|(_, part)| part(&setup, report).err()).collect();

@@ -4,25 +4,21 @@
 //! address and Redis address. For each input line `CLIENT CALLERS MILLISECONDS` it makes gets, and prints their number.
 //! The turns, the CPU time and the medians are taken here.
 
-use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{ChildStdout, Command, Stdio};
+use std::process::Command;
 use std::time::Instant;
 use std::{fs, thread};
 
-use rondo_test_common::launcher::Process;
-
+use super::harness::dialogue::Dialogue;
 use super::harness::process::Usage;
 use super::harness::statistics::median;
 use super::harness::table::{Goal, Row};
-use super::harness::{Harness, say};
+use super::harness::{Harness, go, say};
 use super::report::Report;
 use crate::ports::free_address;
 use crate::proc::output;
 
 const SOURCES: &str = "xtask/src/bench/clients";
-/// The directory in which Debian installs Go libraries.
-const DEBIAN_GOPATH: &str = "/usr/share/gocode";
 const CALLERS: [usize; 2] = [1, 64];
 const ROUNDS: usize = 7;
 /// Rounds that do not count, in which pools fill and the JVM compiles.
@@ -34,12 +30,6 @@ struct Contest {
     command: Command,
     ours: &'static [&'static str],
     theirs: &'static [&'static str],
-}
-
-/// A running program. It is killed on drop.
-struct Program {
-    process: Process,
-    lines: BufReader<ChildStdout>,
 }
 
 /// One turn of one client.
@@ -60,7 +50,7 @@ pub fn measure(harness: &Harness, jedis: Option<&str>, report: &mut Report) -> R
     let redis = free_address()?;
     let cluster = harness.cluster(1, &[&format!("--redis-listen={redis}")])?;
     for mut contest in contests {
-        let mut program = Program::start(contest.command.args([cluster.addresses(), redis.to_string()]))?;
+        let mut program = Dialogue::start(contest.command.args([cluster.addresses(), redis.to_string()]))?;
         for callers in CALLERS {
             contest.compare(&mut program, callers, harness.seconds() * 75, report)?;
         }
@@ -68,23 +58,13 @@ pub fn measure(harness: &Harness, jedis: Option<&str>, report: &mut Report) -> R
     Ok(())
 }
 
-/// Builds without modules, because Debian's libraries are packaged for that.
 fn build_go(directory: &Path) -> Result<Contest, String> {
-    if !["github.com/gomodule/redigo", "gopkg.in/redis.v5"].iter().all(|it| has_go_library(it)) {
-        return Err("install golang-github-gomodule-redigo-dev and golang-gopkg-redis.v5-dev".to_owned());
-    }
-    let (module, program) = (directory.join("src/rondo.example/rondo.git/client"), directory.join("gets"));
-    fs::create_dir_all(&module).map_err(|error| format!("{}: {error}", module.display()))?;
-    output(Command::new("cp").args(["-r", "client/go"]).arg(module))?;
-    let mut go = Command::new("go");
-    go.envs([("GO111MODULE", "off"), ("CGO_ENABLED", "0")]);
-    go.env("GOPATH", format!("{}:{DEBIAN_GOPATH}", directory.display()));
-    output(go.args(["build", "-o"]).arg(&program).arg(format!("{SOURCES}/main.go")))?;
+    let libraries = [
+        ("github.com/gomodule/redigo", "golang-github-gomodule-redigo-dev"),
+        ("gopkg.in/redis.v5", "golang-gopkg-redis.v5-dev"),
+    ];
+    let program = go::build(directory, &[format!("{SOURCES}/main.go")], &libraries)?;
     Ok(Contest { language: "Go", command: beside_node(&program), ours: &["rondo"], theirs: &["redigo", "go-redis"] })
-}
-
-fn has_go_library(name: &str) -> bool {
-    Path::new(DEBIAN_GOPATH).join("src").join(name).is_dir()
 }
 
 fn build_java(directory: &Path, jedis: Option<&str>) -> Result<Contest, String> {
@@ -112,12 +92,12 @@ fn beside_node(program: &Path) -> Command {
 
 impl Contest {
     /// Lets the clients take turns of `millis`, and compares ours with the best of the others in each round.
-    fn compare(&self, program: &mut Program, callers: usize, millis: u64, report: &mut Report) -> Result<(), String> {
+    fn compare(&self, program: &mut Dialogue, callers: usize, millis: u64, report: &mut Report) -> Result<(), String> {
         let case = format!("{}, {callers} at once", self.language);
         say(&case);
         let (clients, mut rounds) = ([self.ours, self.theirs].concat(), Vec::new());
         for _ in 0..WARM_UP_ROUNDS + ROUNDS {
-            let turns = clients.iter().map(|client| program.take_turn(client, callers, millis));
+            let turns = clients.iter().map(|client| take_turn(program, client, callers, millis));
             rounds.push(turns.collect::<Result<Vec<Turn>, String>>()?);
         }
         let of_rounds =
@@ -143,21 +123,10 @@ impl Contest {
     }
 }
 
-impl Program {
-    fn start(command: &mut Command) -> Result<Program, String> {
-        let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
-        let lines = BufReader::new(process.0.stdout.take().expect("stdout was asked to be piped"));
-        Ok(Program { process, lines })
-    }
-
-    fn take_turn(&mut self, client: &str, callers: usize, millis: u64) -> Result<Turn, String> {
-        let (pids, mut line) = ([self.process.pid()], String::new());
-        let (before, began) = (Usage::of(&pids)?, Instant::now());
-        let input = self.process.0.stdin.as_mut().expect("stdin was asked to be piped");
-        let talked = writeln!(input, "{client} {callers} {millis}").and_then(|()| self.lines.read_line(&mut line));
-        let gets = talked.ok().and_then(|_| line.trim().parse::<f64>().ok());
-        let gets = gets.ok_or_else(|| format!("the program with {client} has failed"))?;
-        let rate = gets / began.elapsed().as_secs_f64();
-        Ok(Turn { rate, cpu_micros: (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / gets })
-    }
+fn take_turn(program: &mut Dialogue, client: &str, callers: usize, millis: u64) -> Result<Turn, String> {
+    let pids = [program.pid()];
+    let (before, began) = (Usage::of(&pids)?, Instant::now());
+    let gets: f64 = program.ask(&format!("{client} {callers} {millis}"))?;
+    let rate = gets / began.elapsed().as_secs_f64();
+    Ok(Turn { rate, cpu_micros: (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / gets })
 }

@@ -2,6 +2,8 @@
 //!
 //! The modules below it know no benchmark. [`resources`] is only for those with data beyond memory.
 
+pub mod dialogue;
+pub mod go;
 pub mod interrupt;
 pub mod load_generator;
 pub mod process;

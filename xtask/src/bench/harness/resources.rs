@@ -15,7 +15,7 @@ pub const OBJECT_OVERHEAD_BYTES: u64 = 200;
 #[derive(Args)]
 #[command(next_help_heading = "With --only big or --only slo")]
 pub struct ResourceOptions {
-    /// The number of 1 KB keys [default: big: 8000000; slo: four times the memory]
+    /// The number of 1 KB keys [default: four times the memory; for one node 8000000]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..1 << 40), requires = "only")]
     pub keys: Option<u64>,
     /// The memory limit of each server, including the page cache.

@@ -1,0 +1,226 @@
+//! The ordered job on three nodes: its CPU beside the floor, its highest rates, floods, and a cluster at rest.
+//!
+//! This version and the program of `--beside` run at once and take turns. Each figure is the median of its turns.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rondo_protocol::limits::{CURSOR_INTERVAL, LEAVES_UNUSED_AFTER};
+use serde_json::Value;
+
+use super::Setup;
+use super::floor::Floor;
+use super::loaded::{CALM_RATE, CONNECTIONS, Loaded};
+use crate::bench::harness::load_generator::{Background, LoadGenerator, number, result_of, without_failures};
+use crate::bench::harness::process::{Usage, wake_ups};
+use crate::bench::harness::say;
+use crate::bench::harness::statistics::median;
+use crate::bench::harness::table::{Goal, Row, grouped};
+use crate::bench::report::Report;
+
+const TURNS: usize = 3;
+const MIX_READS: f64 = 0.9;
+/// The depth at which the connections reach the highest rate.
+const FULL_DEPTH: usize = 32;
+const CACHED_KEYS: u64 = 3000;
+/// The requests a second of the program beside a flood.
+const STEADY_RATE: u64 = 500;
+/// The time in which a flood builds up its queues.
+const FLOOD_LEAD: Duration = Duration::from_millis(500);
+const IDLE_TIME: Duration = Duration::from_secs(10);
+
+/// A figure of this version and of the other program, which is NaN without `--beside`.
+type Both = [f64; 2];
+
+struct Contest<'a> {
+    setup: &'a Setup<'a>,
+    /// This version, and perhaps the other program.
+    clusters: Vec<Loaded>,
+    report: &'a mut Report,
+}
+
+pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
+    let (keys, floor) = (setup.pair_keys, Floor::start()?);
+    let memory_mib = setup.resources.memory_mib;
+    report.note(&format!("`quorum`: {} keys of 1 KB, {memory_mib} MiB for each node.", grouped(keys as i64)));
+    let programs = [&setup.harness.programs.rondo].into_iter().chain(&setup.harness.beside);
+    let clusters = programs.map(|program| Loaded::start(setup, program, (keys, true), false));
+    let mut contest = Contest { setup, clusters: clusters.collect::<Result<_, _>>()?, report };
+    let rate = contest.once(|loaded| Ok(keys as f64 / loaded.load_time.as_secs_f64()))?;
+    contest.add("loading, until the nodes are in sync", rate, "/s", Some(Goal::AtLeast(1.3)));
+    contest.rest()?;
+    contest.fixed_rate(&floor)?;
+    contest.cached_gets()?;
+    contest.rate_within_objective()?;
+    contest.highest_rate()?;
+    contest.floods()?;
+    contest.verify()
+}
+
+impl Contest<'_> {
+    /// Waits until repair has nothing left to do, and counts how often the idle nodes wake up.
+    fn rest(&mut self) -> Result<(), String> {
+        say("idle nodes");
+        if !self.setup.harness.is_quick {
+            thread::sleep(LEAVES_UNUSED_AFTER + CURSOR_INTERVAL);
+        }
+        let (before, began) = (self.once(|loaded| wake_ups(&loaded.cluster.pids()))?, Instant::now());
+        thread::sleep(IDLE_TIME);
+        let after = self.once(|loaded| wake_ups(&loaded.cluster.pids()))?;
+        let rate = [0, 1].map(|index| (after[index] - before[index]) / 3.0 / began.elapsed().as_secs_f64());
+        self.add("wake-ups of an idle node", rate, "/s", Some(Goal::AtMost(0.25)));
+        Ok(())
+    }
+
+    fn fixed_rate(&mut self, floor: &Floor) -> Result<(), String> {
+        say("the mix at a fixed rate, in turns with the floor");
+        let (mut floors, mut turns) = (Vec::new(), Vec::new());
+        for _ in 0..TURNS {
+            floors.push(floor.cpu_micros(MIX_READS, self.setup.case_seconds, CALM_RATE)?);
+            turns.push(self.each(|loaded| self.mix_at(loaded, CALM_RATE as f64))?);
+        }
+        let [cpu, get, put] = medians(&turns);
+        let floor = median(floors);
+        self.add(&format!("90 % gets at {CALM_RATE} a second: CPU of a request"), cpu, "us", None);
+        self.report.add_row(Row::new("that of the floor", floor, "us"));
+        self.report.add_row(Row::new("this version, of the floor", cpu[0] / floor, "x").with_goal(Goal::AtMost(1.6)));
+        self.add("median of its gets", get, "ms", Some(Goal::AtMost(1.0)));
+        self.add("median of its puts", put, "ms", Some(Goal::AtMost(1.0)));
+        Ok(())
+    }
+
+    /// The CPU of a request, and the medians of gets and puts, at `rate` with random arrivals.
+    fn mix_at(&self, loaded: &Loaded, rate: f64) -> Result<[f64; 3], String> {
+        let arguments = format!("--connections={CONNECTIONS} --rate={rate} --arrivals=poisson");
+        let (result, cpu_micros) = self.run(loaded, &loaded.generator, MIX_READS, &arguments)?;
+        Ok([cpu_micros, median_millis(&result["get"]), median_millis(&result["put"])])
+    }
+
+    fn cached_gets(&mut self) -> Result<(), String> {
+        say("cached gets");
+        let [cpu] = self.in_turns(|loaded| {
+            let generator = self.setup.harness.load_generator(&loaded.cluster, CACHED_KEYS);
+            Ok([self.run(loaded, &generator, 1.0, &format!("--connections={CONNECTIONS} --depth=16"))?.1])
+        })?;
+        self.add("CPU of a cached get at depth 16", cpu, "us", Some(Goal::AtMost(0.6)));
+        Ok(())
+    }
+
+    /// The input of `docs/capacity.md`. The search takes long, so only this version runs it.
+    fn rate_within_objective(&mut self) -> Result<(), String> {
+        say("the highest rate with a P99 below 10 ms");
+        let loaded = &self.clusters[0];
+        let mut search = loaded.generator.seeded("find-peak");
+        search.args(["--slo=get.p99=10ms", "--slo=put.p99=10ms", "--slo=errors=0%", "--arrivals=poisson"]);
+        search.args([format!("--reads={MIX_READS}"), format!("--connections={CONNECTIONS}"), "--warmup=0s".to_owned()]);
+        search.args([format!("--rate={}", 4 * CALM_RATE), format!("--duration={}s", self.setup.case_seconds)]);
+        let rate = number(&result_of(&mut search)?, "peak_per_second");
+        let cpu_micros = if rate.is_nan() { rate } else { self.mix_at(loaded, rate)?[0] };
+        self.report.add_row(Row::new("highest rate of the mix with a P99 below 10 ms", rate, "/s"));
+        self.report.add_row(Row::new("CPU of a request at that rate", cpu_micros, "us"));
+        Ok(())
+    }
+
+    fn highest_rate(&mut self) -> Result<(), String> {
+        say("the highest rate");
+        let [rate] = self.in_turns(|loaded| Ok([self.full_rate(loaded, MIX_READS)?]))?;
+        self.add("highest rate of the mix", rate, "/s", Some(Goal::AtLeast(1.35)));
+        let reads = self.once(|loaded| {
+            let twice = 2.0 * self.full_rate(loaded, 1.0)?;
+            let mut run = loaded.generator.run(1.0, Duration::ZERO, self.case_time());
+            let before = loaded.device_reads();
+            let result = result_of(run.args([format!("--connections={CONNECTIONS}"), format!("--rate={twice}")]))?;
+            Ok((loaded.device_reads() - before) / number(&result, "done"))
+        })?;
+        let what = "device reads of a get, at twice the highest rate of gets";
+        self.report.add_row(Row::new(what, reads[0], "").with_goal(Goal::AtMost(1.15)));
+        self.report.add_row(Row::new("those of the other program", reads[1], ""));
+        Ok(())
+    }
+
+    fn full_rate(&self, loaded: &Loaded, reads: f64) -> Result<f64, String> {
+        let arguments = format!("--connections={CONNECTIONS} --depth={FULL_DEPTH}");
+        let (result, _) = self.run(loaded, &loaded.generator, reads, &arguments)?;
+        Ok(number(&result, "done") / number(&result, "seconds"))
+    }
+
+    fn floods(&mut self) -> Result<(), String> {
+        for (kind, reads) in [("gets", 1.0), ("puts", 0.0)] {
+            say(&format!("a flood of {kind}"));
+            let [waited, rate] = self.in_turns(|loaded| {
+                let mut flood = loaded.generator.run(reads, Duration::ZERO, 10 * self.case_time());
+                let flood = Background::start(flood.args(["--connections=12", &format!("--depth={FULL_DEPTH}")]))?;
+                thread::sleep(FLOOD_LEAD);
+                let arguments = format!("--connections=3 --rate={STEADY_RATE}");
+                let (steady, flood) = (self.run(loaded, &loaded.generator, 1.0, &arguments)?.0, flood.interrupt()?);
+                Ok([median_millis(&steady["get"]), number(&flood, "done") / number(&flood, "seconds")])
+            })?;
+            self.add(&format!("median of gets beside a flood of {kind}"), waited, "ms", Some(Goal::AtMost(0.33)));
+            self.add("rate of that flood", rate, "/s", None);
+        }
+        Ok(())
+    }
+
+    fn verify(&mut self) -> Result<(), String> {
+        say("every key");
+        let result = self.clusters[0].generator.verify(None)?;
+        let wrong = self.setup.pair_keys as f64 - number(&result, "done") + number(&result, "wrong_keys");
+        self.report.add_row(Row::new("keys that are missing or damaged", wrong, "").with_goal(Goal::AtMost(0.0)));
+        if wrong == 0.0 { Ok(()) } else { Err(format!("keys are wrong: {}", result["wrong_keys_by_kind"])) }
+    }
+
+    /// Runs one case, in which no request may fail. Returns its result, and the CPU of all nodes for a request.
+    fn run(
+        &self,
+        loaded: &Loaded,
+        generator: &LoadGenerator,
+        reads: f64,
+        arguments: &str,
+    ) -> Result<(Value, f64), String> {
+        let (mut run, pids) = (generator.run(reads, Duration::ZERO, self.case_time()), loaded.cluster.pids());
+        let before = Usage::of(&pids)?;
+        let result = without_failures(result_of(run.args(arguments.split_whitespace()))?)?;
+        let cpu_micros = (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / number(&result, "done");
+        Ok((result, cpu_micros))
+    }
+
+    fn case_time(&self) -> Duration {
+        Duration::from_secs(self.setup.case_seconds)
+    }
+
+    /// Measures `N` figures on each cluster.
+    fn each<const N: usize>(&self, measure: impl Fn(&Loaded) -> Result<[f64; N], String>) -> Result<[Both; N], String> {
+        let mut figures = [[f64::NAN; 2]; N];
+        for (index, loaded) in self.clusters.iter().enumerate() {
+            let found = measure(loaded).map_err(|error| loaded.cluster.with_logs(error))?;
+            figures.iter_mut().zip(found).for_each(|(both, figure)| both[index] = figure);
+        }
+        Ok(figures)
+    }
+
+    fn once(&self, measure: impl Fn(&Loaded) -> Result<f64, String>) -> Result<Both, String> {
+        self.each(|loaded| Ok([measure(loaded)?])).map(|[both]| both)
+    }
+
+    fn in_turns<const N: usize>(
+        &self,
+        measure: impl Fn(&Loaded) -> Result<[f64; N], String>,
+    ) -> Result<[Both; N], String> {
+        Ok(medians(&(0..TURNS).map(|_| self.each(&measure)).collect::<Result<Vec<_>, _>>()?))
+    }
+
+    /// Adds the figure of this version, and its ratio to that of the other program.
+    fn add(&mut self, what: &str, [ours, other]: Both, unit: &'static str, goal: Option<Goal>) {
+        self.report.add_row(Row::new(what, ours, unit));
+        let ratio = Row::new("the same, of the other program", ours / other, "x");
+        self.report.add_row(goal.into_iter().fold(ratio, Row::with_goal));
+    }
+}
+
+fn medians<const N: usize>(turns: &[[Both; N]]) -> [Both; N] {
+    std::array::from_fn(|figure| [0, 1].map(|index| median(turns.iter().map(|turn| turn[figure][index]).collect())))
+}
+
+fn median_millis(latencies: &Value) -> f64 {
+    number(latencies, "p50_micros") / 1e3
+}
