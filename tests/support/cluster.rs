@@ -28,8 +28,9 @@ pub const VNODES: u32 = 32;
 
 /// A cluster of node processes for a test. The nodes are numbered from 0, and each is in its own rack.
 pub struct TestCluster {
-    pub directory: TempDir,
+    /// Declared first, so that the nodes end before their files and logs are deleted.
     nodes: Vec<TestNode>,
+    pub directory: TempDir,
 }
 
 impl TestCluster {

@@ -160,3 +160,14 @@ impl TestNode {
         status
     }
 }
+
+impl Drop for TestNode {
+    /// Shows why a node has crashed. The assertion that failed may be about another one, and quote only that log.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = self.log();
+            let crashes = log.lines().filter(|line| line.contains("panicked") || line.contains("aborting"));
+            crashes.for_each(|line| eprintln!("the node at {} has crashed: {line}", self.client));
+        }
+    }
+}
