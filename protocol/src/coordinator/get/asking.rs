@@ -8,7 +8,7 @@
 //! disks ([`super::cover`]). Such answers never make a peer overdue, so under load the local disk always looks like the
 //! latest one. Bypassing it for that reason alone would double the reads just when capacity runs out.
 
-use super::operation::Get;
+use super::operation::{Get, Hedge};
 use crate::coordinator::context::Context;
 use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::progress::Progress;
@@ -71,9 +71,9 @@ impl Get {
         {
             self.ask(place, true, ticket, cx);
         }
-        // A get hedges only once, so a merge must not count on the replicas that the hedge was meant to bypass.
+        // A get hedges only once, so a later merge asks all replicas: any that it would count on may be hung.
         while self.is_merging
-            && !self.plan.quorum.suffice(self.candidates().without(self.silent.without(self.whole)))
+            && self.hedge == Hedge::Sent
             && let Some(place) = self.next_to_tell_whole(self.plan.quorum.replicas(), cx)
         {
             self.ask(place, true, ticket, cx);
