@@ -99,7 +99,7 @@ impl Node {
             (Kind::Get, &[one, other]) => {
                 let request = self.begin(from, Kind::Found);
                 self.reads.queue(request)?;
-                self.send(if request % 2 == 0 { one } else { other }, (Kind::Fetch, request));
+                self.send(if request.is_multiple_of(2) { one } else { other }, (Kind::Fetch, request));
             }
             (Kind::Put, &[one, other]) => {
                 let request = self.begin(from, Kind::Stored);
