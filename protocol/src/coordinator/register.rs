@@ -155,6 +155,14 @@ fn attempt_time(plan: &Plan) -> Duration {
     if is_alone { REQUEST_TIMEOUT_MAX } else { REGISTER_TRY_MAX }
 }
 
+/// Abandons an attempt that `ballot` has outbid, and tries again after a pause.
+fn back_off(ticket: Ticket, ballot: Ballot, operations: &mut InFlight, cx: &mut Context<'_>) {
+    // Advance the clock, so that the next ballot is higher than the competing one. If the competing ballot is too far
+    // in the future, the clock stays unchanged.
+    let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
+    pause(ticket, operations, cx);
+}
+
 /// Backs off before the operation tries a new ballot.
 fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
@@ -168,7 +176,7 @@ fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Handles the timer of a register operation. First fails the requests that are past their deadline. Then starts a new
 /// Paxos attempt if the last one has timed out, or if the operation was waiting for a backoff or a timestamp. A slow
-/// read is sent to more replicas instead.
+/// read is sent to more replicas instead, and an outbid attempt backs off.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let now = cx.now.instant;
@@ -184,10 +192,12 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         register.silent = register.plan.quorum.silent(register.plan.quorum.replicas());
     }
     let is_stuck = is_slow && is_read_stuck(register, cx);
-    let (has_turn, wake) = (register.has_turn, register.wake());
+    let (has_turn, wake, outbid) = (register.has_turn, register.wake(), register.outbid);
     operations.wake_at(ticket, wake);
     if has_turn && is_attempt_over {
         bid(ticket, operations, cx);
+    } else if let Some(ballot) = outbid.filter(|_| has_turn) {
+        back_off(ticket, ballot, operations, cx);
     } else if is_stuck || is_slow && cx.state.late.hedging.spend() {
         cx.state.stats.read_hedges += 1;
         read_again(ticket, operations, cx);

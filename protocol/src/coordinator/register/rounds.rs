@@ -5,12 +5,12 @@ use super::ending::{agreed, give_up, give_way};
 use super::operation::{Register, RegisterStage};
 use super::reading::{conclude_read, read_again};
 use super::requests::RegisterRequest;
-use super::{get_mut, pause, woken};
+use super::{back_off, get_mut, pause, woken};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::coordinator::replica_set::ReplicaSet;
-use crate::limits::REGISTER_TRY_MAX;
+use crate::limits::{REGISTER_TRY_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::planted::is_any_planted;
 use crate::register::record::RegisterRecord;
@@ -148,6 +148,12 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
         };
     }
     if quorum.can_still_be_reached() {
+        // An outbid attempt needs all other replicas, and one of them may be dead. It does not wait for them for long.
+        if register.has_turn && register.outbid.is_some() {
+            let now = cx.now.instant;
+            let wake = register.wake().min(now + REQUEST_STUCK_AFTER.max(now - register.bid_at));
+            operations.wake_at(ticket, wake);
+        }
         return;
     }
     if matches!(register.stage, RegisterStage::Reading { is_first: true, .. }) {
@@ -155,12 +161,7 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     }
     let refusal = register.refusal;
     match register.outbid {
-        Some(ballot) if register.has_turn => {
-            // Advance the clock, so that the next ballot is higher than the competing one. If the competing ballot is
-            // too far in the future, the clock stays unchanged.
-            let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
-            pause(ticket, operations, cx);
-        }
+        Some(ballot) if register.has_turn => back_off(ticket, ballot, operations, cx),
         Some(_) => {
             register.stage = RegisterStage::Waiting;
             enter(ticket, operations, cx);
