@@ -47,7 +47,7 @@ use crate::wire::reply::Receipt;
 use crate::wire::request::RequestOptions;
 use core::time::Duration;
 
-/// What the local copy can do for a get.
+/// The role of the local copy in answering a get.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnRead {
     /// The copy alone answers the get. A linearizable get is that of a register with only this replica.

@@ -26,7 +26,7 @@ use super::Shard;
 use crate::clients::{LocalReads, OwnAnswer};
 use crate::store::shortcuts::Shortcut;
 
-/// What a shard's memory has for a client's request.
+/// The result of looking up a client's request in the shard's memory.
 pub(super) enum FromMemory {
     Reply(DataReply),
     /// The local copy of a get that needs other replicas too.
