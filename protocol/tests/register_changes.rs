@@ -159,18 +159,20 @@ fn an_edit_that_an_earlier_attempt_has_made_is_not_made_again() {
 }
 
 #[test]
-fn an_outbid_attempt_does_not_wait_for_a_silent_replica_until_its_deadline() {
-    let mut own = Coordinator::new(ConflictPolicy::Register);
-    own.change(1, Vec::new(), Condition::Always, Action::Put(Bytes::from_static(b"a")));
+fn an_attempt_that_one_replica_turns_away_does_not_wait_for_a_silent_one_until_its_deadline() {
     let other = Ballot { epoch: 1, dot: Dot { hlc: Hlc(NOW.wall.0 + 5000), actor: ActorId::from_u64(7) } };
-    let (healthy, ticket) = core::mem::take(&mut own.outside.prepares)[0];
-    own.vote(healthy, ticket, Vote::Promised(other));
-    (0..30).for_each(|_| own.shard.pass(Duration::from_millis(10), |effect| own.outside.note(effect)));
-    own.outside.prepares.retain(|(to, _)| *to == healthy);
-    own.promise(&Vote::Nothing);
-    own.outside.accepts.retain(|(to, ..)| *to == healthy);
-    own.accept(&Vote::Taken);
-    assert_eq!(own.outside.replies.iter().map(|reply| told(reply).0).collect::<Vec<_>>(), [true]);
+    for vote in [Vote::Promised(other), Vote::Refused(Refusal::EpochTooOld)] {
+        let mut own = Coordinator::new(ConflictPolicy::Register);
+        own.change(1, Vec::new(), Condition::Always, Action::Put(Bytes::from_static(b"a")));
+        let (healthy, ticket) = core::mem::take(&mut own.outside.prepares)[0];
+        own.vote(healthy, ticket, vote);
+        (0..30).for_each(|_| own.shard.pass(Duration::from_millis(10), |effect| own.outside.note(effect)));
+        own.outside.prepares.retain(|(to, _)| *to == healthy);
+        own.promise(&Vote::Nothing);
+        own.outside.accepts.retain(|(to, ..)| *to == healthy);
+        own.accept(&Vote::Taken);
+        assert_eq!(own.outside.replies.iter().map(|reply| told(reply).0).collect::<Vec<_>>(), [true]);
+    }
 }
 
 #[test]

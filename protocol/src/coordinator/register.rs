@@ -176,7 +176,7 @@ fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Handles the timer of a register operation. First fails the requests that are past their deadline. Then starts a new
 /// Paxos attempt if the last one has timed out, or if the operation was waiting for a backoff or a timestamp. A slow
-/// read is sent to more replicas instead, and an outbid attempt backs off.
+/// read is sent to more replicas instead, and a round that a replica has turned away ends.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let now = cx.now.instant;
@@ -192,12 +192,12 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         register.silent = register.plan.quorum.silent(register.plan.quorum.replicas());
     }
     let is_stuck = is_slow && is_read_stuck(register, cx);
-    let (has_turn, wake, outbid) = (register.has_turn, register.wake(), register.outbid);
+    let (has_turn, wake, is_turned_away) = (register.has_turn, register.wake(), register.is_turned_away());
     operations.wake_at(ticket, wake);
     if has_turn && is_attempt_over {
         bid(ticket, operations, cx);
-    } else if let Some(ballot) = outbid.filter(|_| has_turn) {
-        back_off(ticket, ballot, operations, cx);
+    } else if is_turned_away {
+        rounds::give_up_on_silent(ticket, operations, cx);
     } else if is_stuck || is_slow && cx.state.late.hedging.spend() {
         cx.state.stats.read_hedges += 1;
         read_again(ticket, operations, cx);

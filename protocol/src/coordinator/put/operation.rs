@@ -166,7 +166,7 @@ impl Put {
             false => self.conclude(ticket, cx),
         };
         match progress {
-            Progress::Waits if self.resend.has_withheld() => Progress::WaitsUntil(self.next_wake(cx)),
+            Progress::Waits if self.resend.has_reserve() => Progress::WaitsUntil(self.next_wake(cx)),
             progress => progress,
         }
     }
@@ -186,12 +186,12 @@ impl Put {
     }
 
     /// Returns when the write's timer should fire next. That is after [`FALLBACK_AFTER`] if fallback nodes or
-    /// replicas that are left behind could replace slow replicas, and at the latest at the write's deadline.
+    /// replicas in reserve could replace slow replicas, and at the latest at the write's deadline.
     pub(super) fn next_wake(&self, cx: &Context<'_>) -> Instant {
         let replicas = usize::from(self.plan.quorum.replicas().count());
         let may_fall_back = self.plan.is_sloppy && replicas < self.plan.nodes(cx.state.members.view()).len();
         let soon = cx.now.instant + FALLBACK_AFTER;
-        if may_fall_back || self.resend.has_withheld() { soon.min(self.plan.deadline) } else { self.plan.deadline }
+        if may_fall_back || self.resend.has_reserve() { soon.min(self.plan.deadline) } else { self.plan.deadline }
     }
 
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
@@ -223,6 +223,10 @@ impl Put {
             } else if outcome.is_err_and(|refusal| self.may_pass(refusal, cx.now.instant)) {
                 self.resend.note_overloaded(place);
             }
+            return match self.conclude(ticket, cx) {
+                Progress::Waits if self.resend.has_reserve() => Progress::WaitsUntil(self.next_wake(cx)),
+                progress => progress,
+            };
         }
         self.conclude(ticket, cx)
     }
@@ -252,6 +256,7 @@ impl Put {
             if is_storing {
                 self.send_withheld(ticket, cx);
                 self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
+                self.resend_beside_silent(ticket, cx);
             }
             let again = self.is_waiting().then(|| cx.now.instant + REQUEST_STUCK_AFTER);
             return (Progress::Waits, again.map_or(self.plan.deadline, |again| again.min(self.plan.deadline)));

@@ -43,8 +43,9 @@ impl Resend {
         self.withheld.set(place);
     }
 
-    pub(super) fn has_withheld(&self) -> bool {
-        !self.withheld.is_empty()
+    /// True if a node that counts as failed could still take the write, in place of one that stays silent.
+    pub(super) fn has_reserve(&self) -> bool {
+        !self.withheld.or(self.other_epoch).or(self.overloaded).is_empty()
     }
 
     pub(super) fn withheld_count(&self) -> u8 {
@@ -83,6 +84,17 @@ impl Put {
         let places = core::mem::take(&mut resend.other_epoch).or(core::mem::take(&mut resend.overloaded));
         self.send_again(places, ticket, cx);
         true
+    }
+
+    /// Sends the write again to the nodes that have refused it for a passing reason, because the others are slow: they
+    /// may be hung. Overloaded nodes are spared if fallbacks have been asked.
+    pub(super) fn resend_beside_silent(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
+        let overloaded = core::mem::take(&mut self.resend.overloaded);
+        let mut places = core::mem::take(&mut self.resend.other_epoch);
+        if self.plan.quorum.fallbacks().is_empty() {
+            places = places.or(overloaded);
+        }
+        self.send_again(places, ticket, cx);
     }
 
     /// Sends the withheld copies, because another replica has failed or is slow.

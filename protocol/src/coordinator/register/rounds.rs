@@ -148,10 +148,12 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
         };
     }
     if quorum.can_still_be_reached() {
-        // An outbid attempt needs all other replicas, and one of them may be dead. It does not wait for them for long.
-        if register.has_turn && register.outbid.is_some() {
+        // The round may need all other replicas now, and one of them may be dead. It does not wait for them for long,
+        // but longer with each attempt, because they may only be slow.
+        if register.is_turned_away() {
             let now = cx.now.instant;
-            let wake = register.wake().min(now + REQUEST_STUCK_AFTER.max(now - register.bid_at));
+            let patience = REQUEST_STUCK_AFTER * (1 + register.pauses);
+            let wake = register.wake().min(now + patience.max(now - register.bid_at));
             operations.wake_at(ticket, wake);
         }
         return;
@@ -172,6 +174,14 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     }
 }
 
+/// Ends a round by counting the replicas that have not voted as failed.
+pub(super) fn give_up_on_silent(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(register) = get_mut(ticket, operations) else { return };
+    let quorum = &mut register.plan.quorum;
+    quorum.silent(quorum.replicas()).places().for_each(|place| quorum.record_failure(place));
+    advance(ticket, operations, cx);
+}
+
 /// Counts a node as failed because its link went down.
 pub(crate) fn link_down(ticket: Ticket, node: NodeId, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
@@ -183,6 +193,13 @@ pub(crate) fn link_down(ticket: Ticket, node: NodeId, operations: &mut InFlight,
 }
 
 impl Register {
+    /// True if a replica has refused the current round, and would probably take part in the next: it has promised a
+    /// higher ballot, or is in another epoch.
+    pub(super) fn is_turned_away(&self) -> bool {
+        let is_other_epoch = self.has_turn && self.has_passing_refusal && self.refusal == Refusal::EpochTooOld;
+        !matches!(self.stage, RegisterStage::Waiting) && (self.outbid.is_some() || is_other_epoch)
+    }
+
     /// True if this operation is reading a watched key and the local replica has not answered yet. A read for a watch
     /// must include the local copy.
     fn lacks_own_vote(&self) -> bool {
