@@ -76,7 +76,7 @@ pub(crate) async fn perform(
     let has_write = kinds.iter().any(|kind| matches!(kind, RequestKind::Put | RequestKind::Delete));
     if has_write && pool.routing().keyspace(&options.keyspace).is_none() && options.check().is_ok() {
         // Without a topology the write is sent as it is, and a node refuses it if that is wrong.
-        let _ = pool.refresh_with_retries(options.timeout / 2).await;
+        let _ = Box::pin(pool.refresh_with_retries(options.timeout / 2)).await;
     }
     let results = attempt_all(pool, operations, &kinds, options, deadline, admit).await;
     pool.metrics.count_call(&kinds, &results, began_at.elapsed());
@@ -157,7 +157,7 @@ async fn attempt_all(
             }
         }
         for (place, request) in forgotten {
-            match look_again(pool, request, options, deadline).await {
+            match Box::pin(look_again(pool, request, options, deadline)).await {
                 Ok(request) => open.push(Open { place, request, failed_at: None }),
                 Err(outcome) => {
                     outcome.into_iter().for_each(|outcome| results[place] = admitted(place, outcome, admit))
@@ -184,7 +184,7 @@ impl Chunk {
             items => Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone() },
         };
         let attempt = if self.is_repeated {
-            pool.ask_change(&mut self.targets, &ask, &mut self.attempt, deadline).await
+            Box::pin(pool.ask_change(&mut self.targets, &ask, &mut self.attempt, deadline)).await
         } else {
             pool.ask(&mut self.targets, &ask, deadline).await
         };
@@ -232,7 +232,7 @@ async fn look_again(
     let left = options.clone().timeout(deadline.saturating_duration_since(Instant::now()));
     let get = vec![Operation::get(Bytes::copy_from_slice(key.key()))];
     let Ok(Outcome::Get(Get { values, context, receipt, .. })) =
-        Box::pin(attempt_all(pool, get, &[RequestKind::Get], &left, deadline, &mut |_, _| true)).await.remove(0)
+        attempt_all(pool, get, &[RequestKind::Get], &left, deadline, &mut |_, _| true).await.remove(0)
     else {
         return Err(None);
     };

@@ -46,7 +46,7 @@ impl Clients {
         let connect = async || {
             let node = lifecycle.with_node(|node| node.status()).ok_or(None)?;
             let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
-            connect((node.node, node.listen), login, entrance).await.map_err(Some)
+            Box::pin(connect((node.node, node.listen), login, entrance)).await.map_err(Some)
         };
         let client = entrance.with_access(|access| self.of(principal, access));
         client.get_or_try_init(connect).await.cloned()

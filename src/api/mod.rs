@@ -105,6 +105,8 @@ impl RestPort {
     }
 }
 
+/// The router copies this future several times for each request. It is as large as its largest branch, so the branches
+/// that a plain get or put does not take are boxed, here and in the handlers.
 async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Request) -> Response {
     let (mut head, body) = request.into_parts();
     let mut body = Incoming::new(body);
@@ -113,7 +115,7 @@ async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Re
         Err(problem) => (None, Err(problem)),
     };
     let mut answer = match refusal {
-        _ if is_for_grpc(&head.headers) => grpc.serve(&rest, refusal, &mut head, body).await,
+        _ if is_for_grpc(&head.headers) => Box::pin(grpc.serve(&rest, refusal, &mut head, body)).await,
         Ok(()) => {
             let answer = rest::serve(&rest, &mut head, &mut body).await;
             body.discard(&head.headers).await;

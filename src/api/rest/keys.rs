@@ -48,7 +48,7 @@ pub(super) async fn serve(
     let (keyspace, key) = address::parse_path(path)?;
     let Some(key) = key else {
         return match head.method {
-            Method::GET | Method::HEAD => list::list(rest, head, &keyspace).await,
+            Method::GET | Method::HEAD => Box::pin(list::list(rest, head, &keyspace)).await,
             _ => other_method(&head.method, "GET, HEAD"),
         };
     };
@@ -65,7 +65,6 @@ pub(super) async fn serve(
         }
         Method::GET | Method::HEAD => {
             if let Some(wait) = parameters.wait {
-                // Box the long-poll future, so that it does not enlarge the task of every other request.
                 Box::pin(watch::await_change(rest, head, (&keyspace, &key), wait)).await?;
             }
             let found = get(rest, head, (&keyspace, &key), &parameters).await;
@@ -114,7 +113,8 @@ async fn write(
         (When::Is(Condition::Always), Action::Delete) => (client.delete(key, &of_write).await.map_err(failed)?, None),
         (when, action) => {
             let changed =
-                change(client, (keyspace, key), when, action, (&of_write, &of_read, parameters.timeout)).await?;
+                Box::pin(change(client, (keyspace, key), when, action, (&of_write, &of_read, parameters.timeout)))
+                    .await?;
             (Written { context: changed.context, receipt: changed.receipt, versions: 1 }, changed.value)
         }
     };

@@ -39,7 +39,7 @@ pub(super) async fn serve(rest: &Arc<Rest>, head: &mut Parts, body: &mut Incomin
         return Box::pin(watch::serve(rest, keyspace, head, body)).await;
     }
     match path {
-        "/v1/batch" => batch::serve(rest, head, body).await,
+        "/v1/batch" => Box::pin(batch::serve(rest, head, body)).await,
         "/v1/openapi.json" if matches!(head.method, Method::GET | Method::HEAD) => {
             Ok(([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response())
         }
