@@ -170,6 +170,11 @@ impl Node {
         Now { instant: Instant(world.0 - self.began.0), wall: Hlc::from_unix(epoch + Duration::from_nanos(world.0)) }
     }
 
+    /// True if the node listens for clients. One that stops has closed its listeners.
+    pub fn is_listening(&self) -> bool {
+        matches!(self.state, NodeState::Serving { stopping: false, .. })
+    }
+
     /// The number of the current life, if the node is serving.
     pub fn serving(&self) -> Life {
         match &self.state {

@@ -129,7 +129,8 @@ impl World {
     fn connect_program(&mut self, index: usize) {
         for seat in self.cluster.seats() {
             let program = &self.programs[index];
-            if program.links.contains_key(&seat) || program.load.via.is_some_and(|via| via != seat) {
+            let is_wanted = !program.links.contains_key(&seat) && program.load.via.is_none_or(|via| via == seat);
+            if !is_wanted || !self.nodes[seat.0].is_listening() {
                 continue;
             }
             let shard = self.programs[index].load.shard;
