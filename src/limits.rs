@@ -38,8 +38,10 @@ pub(crate) const LOG_LINES_WAITING_MAX: usize = 32 * 1024;
 pub(crate) const LOG_LINES_AT_ONCE: usize = 64;
 /// How long an exiting process waits for its last log lines to be written.
 pub(crate) const LOG_TAKEN_WITHIN: Duration = Duration::from_secs(1);
-/// How often the supervisor thread checks that the shards are responsive.
-pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the supervisor thread checks that the shards are responsive. It learns of a failure at once.
+pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(400);
+/// How often `rondo dev` checks whether one of its nodes has ended.
+pub(crate) const DEV_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Listen backlog of an HTTP port: connections that the kernel queues while the port's thread is busy.
 pub(crate) const HTTP_BACKLOG: i32 = 1024;

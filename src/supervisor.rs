@@ -11,7 +11,7 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use flume::{Receiver, Sender};
+use flume::{Receiver, RecvTimeoutError, Sender};
 use rondo_protocol::topology::Topology;
 use rondo_shards::{FoundingOrder, Node, StartStep};
 use tokio::sync::Notify;
@@ -148,18 +148,13 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
     let mut watchdog = Watchdog::new(Instant::now());
     let (mut was_silent, mut has_left) = (false, false);
     let look = move || {
-        while let Some((ages, failure)) =
-            lifecycle.with_node(|node| (node.tick_ages(), node.failures().try_recv().ok()))
-        {
+        while let Some((ages, failures)) = lifecycle.with_node(|node| (node.tick_ages(), node.failures().clone())) {
             if lifecycle.with_node(Node::has_left) == Some(true) && !has_left {
                 has_left = true;
                 tracing::info!("this node is no longer a member of the cluster; stopping");
                 // Send SIGTERM to this process to trigger the normal graceful shutdown. That answers all requests and
                 // makes all writes durable.
                 drop(signal_hook::low_level::raise(signal_hook::consts::SIGTERM));
-            }
-            if let Some(failure) = failure {
-                end(&format!("{failure}; this node exits and must be restarted"));
             }
             let silent = watchdog.check(Instant::now(), &ages);
             match silent {
@@ -172,7 +167,11 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
                 Some(_) | None => {}
             }
             was_silent = silent.is_some();
-            std::thread::sleep(SUPERVISOR_INTERVAL);
+            match failures.recv_timeout(SUPERVISOR_INTERVAL) {
+                Ok(failure) => end(&format!("{failure}; this node exits and must be restarted")),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => std::thread::sleep(SUPERVISOR_INTERVAL),
+            }
         }
     };
     std::thread::Builder::new().name("supervisor".to_owned()).spawn(look).map(drop)

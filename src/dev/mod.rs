@@ -16,7 +16,7 @@ use crate::admin_api::status::{NodeReport, STATUS};
 use crate::cli::connection::admin_client::send;
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
 use crate::config::usable_cores;
-use crate::limits::{DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN, SUPERVISOR_INTERVAL};
+use crate::limits::{DEV_LOOK_INTERVAL, DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN};
 use crate::logging::{self, LogFormat};
 use crate::signals::{self, Hangup};
 use child::Child;
@@ -167,7 +167,7 @@ fn unready_reason(child: &Child, problem: fn(NodeReport) -> Option<String>) -> R
 /// left the cluster.
 fn stay(children: &mut Vec<Child>, stop: &flume::Receiver<&'static str>) {
     let mut has_left = false;
-    while !(has_left && children.is_empty()) && stop.recv_timeout(SUPERVISOR_INTERVAL).is_err() {
+    while !(has_left && children.is_empty()) && stop.recv_timeout(DEV_LOOK_INTERVAL).is_err() {
         children.retain_mut(|child| {
             let Some(how) = child.end() else { return true };
             let (node, name) = (&child.node, &child.node.name);

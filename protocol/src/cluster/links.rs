@@ -197,9 +197,9 @@ impl Links {
         self.look_at_routes(now, actions);
     }
 
-    /// True if there is no other node, so that [`Links::look`] has nothing to do.
-    pub fn is_alone(&self) -> bool {
-        self.routes.is_empty() && self.open.is_empty()
+    /// True if no link has to be dialled.
+    pub fn are_all_open(&self) -> bool {
+        self.routes.values().all(|route| route.link.is_some())
     }
 
     /// Sends a message to a shard of a peer, or queues it until a link is open. The message may be dropped, as any

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// Time between two ticks of an idle shard without peers.
+/// Time between two ticks of an idle shard whose links are all open.
 pub const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of background jobs that wait to start on a shard. It allows one job of each kind, with some margin.
 pub const JOBS_MAX: usize = 16;

@@ -246,11 +246,12 @@ impl Reactor {
 
     /// Starts a turn of the event loop, unless one is in progress. Must be called before each input is handled.
     pub(crate) fn begin_turn(&mut self) {
-        self.ticks.rest.end();
         if !core::mem::replace(&mut self.is_in_turn, true) {
             self.now = self.local.clock.now();
             self.turn_notify.notify();
         }
+        // Woken last, so that a tick delays no reply of this turn.
+        self.ticks.rest.end();
     }
 
     /// Ends the current turn of the event loop early if the turn has accumulated too much input or output. Must be

@@ -63,13 +63,19 @@ pub(crate) async fn tick_loop(reactor: SharedReactor) {
     let rest = reactor.with(|reactor| Rc::clone(&reactor.ticks.rest));
     loop {
         reactor.turn(Reactor::tick);
-        let idle_time = reactor.with(|reactor| {
+        let (ticked, idle_time) = reactor.with(|reactor| {
             let idle_time = reactor.idle_time();
             reactor.ticks.plan(reactor.now.instant, idle_time);
-            idle_time
+            (reactor.now.instant, idle_time)
         });
-        if idle_time <= TICK_INTERVAL || rest.take(idle_time).await {
+        if idle_time <= TICK_INTERVAL {
             sleep(TICK_INTERVAL).await;
+        } else if rest.take(idle_time).await {
+            // After a long rest the tick follows the input's turn at once, which saves a second wake-up.
+            let left = reactor.with(|reactor| TICK_INTERVAL.saturating_sub(reactor.now.instant - ticked));
+            if !left.is_zero() {
+                sleep(left).await;
+            }
         }
     }
 }

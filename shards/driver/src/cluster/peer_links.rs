@@ -93,10 +93,11 @@ impl PeerLinks {
         self.looked_at
     }
 
-    /// When the next check is due; `None` if the node has no peers.
+    /// When the next check must run. `None` if all links are open: the ticks of an idle shard are frequent enough for
+    /// their heartbeats.
     #[inline]
     pub(crate) fn next_look(&self) -> Option<Instant> {
-        (!self.links.is_alone()).then_some(self.looked_at + LINK_LOOK_INTERVAL)
+        (!self.links.are_all_open()).then_some(self.looked_at + LINK_LOOK_INTERVAL)
     }
 
     #[inline]
