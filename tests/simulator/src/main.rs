@@ -96,6 +96,9 @@ enum Command {
         /// The first seed.
         #[arg(long, default_value_t = 0)]
         from: u64,
+        /// On a violation, show the trace.
+        #[arg(long)]
+        trace: bool,
     },
     /// Measure the propagation time and bandwidth of gossip.
     Gossip {
@@ -134,9 +137,11 @@ fn main() -> ExitCode {
             let events = if events.is_empty() { Event::value_variants() } else { &events };
             objective(events, if quick { Scale::QUICK } else { Scale::FULL }, seed)
         }
-        Command::Availability { faults, seeds, from } => {
-            single_faults(if faults.is_empty() { NodeFault::value_variants() } else { &faults }, from..from + seeds)
-        }
+        Command::Availability { faults, seeds, from, trace } => single_faults(
+            if faults.is_empty() { NodeFault::value_variants() } else { &faults },
+            from..from + seeds,
+            trace,
+        ),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, plant, trace } => {
             plant.into_iter().for_each(Bug::plant);
@@ -271,12 +276,14 @@ fn describe(hunt: &Hunt, in_full: bool) -> String {
     }
 }
 
-fn single_faults(faults: &[NodeFault], seeds: core::ops::Range<u64>) -> ExitCode {
+fn single_faults(faults: &[NodeFault], seeds: core::ops::Range<u64>, trace: bool) -> ExitCode {
     let mut is_clean = true;
     for fault in faults {
         for seed in seeds.clone() {
-            if let Some(violation) = availability::run(Some(*fault), seed, false).violation {
-                println!("seed {seed}: VIOLATION {violation}");
+            let report = availability::run(Some(*fault), seed, trace);
+            if report.violation.is_some() {
+                print!("seed {seed}: ");
+                print_failure(&report, trace.then_some(usize::MAX));
                 is_clean = false;
             }
         }

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 
 use rondo_protocol::now::Instant;
 
-/// The number of lines kept: enough to see what led to a violation.
-const TAIL_LINES_MAX: usize = 40_000;
+/// The number of lines kept: enough to see what led to a violation, even one that is judged at the end of a run.
+const TAIL_LINES_MAX: usize = 200_000;
 
 #[derive(Debug)]
 pub struct Trace {
