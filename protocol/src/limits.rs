@@ -507,6 +507,10 @@ pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The longest normal gap between two periodic checks of a shard's connections. A longer gap means that the shard
 /// itself has stalled, so it does not suspect its peers for their silence.
 pub const LINK_LOOK_INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// How long a write that has lost its quorum with broken links waits for them to return. The links of a node that is cut
+/// off break up to one heartbeat apart. So all are down when the client hears of the write, and its next one is refused
+/// instead of lost.
+pub const BROKEN_LINK_AWAITED_FOR: Duration = LINK_ALIVE_INTERVAL.saturating_add(LINK_LOOK_INTERVAL_MAX);
 /// The idle timeout of connections between shards that share no virtual node. They are not kept open, because gossip
 /// opens one in every round and each costs heartbeats.
 pub const LINK_IDLE_AFTER: Duration = Duration::from_secs(10);

@@ -242,6 +242,7 @@ impl Put {
     pub(crate) fn link_down(&mut self, ticket: Ticket, node: NodeId, cx: &mut Context<'_>) -> Progress {
         let Some(place) = self.plan.place_asked(node, cx) else { return Progress::Waits };
         self.plan.quorum.record_failure(place);
+        self.resend.note_cut_off(place, cx.now.instant);
         self.conclude(ticket, cx)
     }
 

@@ -1,6 +1,6 @@
 //! Sends a write to replicas that its quorum needs after all: those that have answered in another epoch or were
-//! overloaded, and those whose copy [flow control](crate::coordinator::flow) has withheld. So a write does not end as
-//! unknown long before its deadline while it could still succeed.
+//! overloaded, those whose link has just broken, and those whose copy [flow control](crate::coordinator::flow) has
+//! withheld. So a write does not end as unknown long before its deadline while it could still succeed.
 //!
 //! A new epoch reaches the nodes one after the other. Meanwhile a coordinator and a replica may be in different epochs,
 //! and the replica's answer does not count. Either side learns of the newer epoch from the other's message, and adopts
@@ -11,7 +11,7 @@
 use super::operation::{Put, PutStage, push};
 use crate::coordinator::context::Context;
 use crate::coordinator::replica_set::ReplicaSet;
-use crate::limits::{EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
+use crate::limits::{BROKEN_LINK_AWAITED_FOR, EPOCH_RETRIES_MAX, EPOCH_RETRY_AFTER, WINDOW_BUSY_PAUSE};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
@@ -22,6 +22,9 @@ pub(super) struct Resend {
     other_epoch: ReplicaSet,
     /// The nodes whose last answer was that they are busy, or that their disk has taken too long.
     overloaded: ReplicaSet,
+    /// The nodes whose link has broken since the write began, and until when it waits for them.
+    cut_off: ReplicaSet,
+    cut_off_until: Instant,
     /// The pauses so far, counted up to [`EPOCH_RETRIES_MAX`].
     retries: u8,
     /// The replicas that have got no copy, because they are left behind.
@@ -37,6 +40,17 @@ impl Resend {
 
     pub(super) fn note_overloaded(&mut self, place: usize) {
         self.overloaded.set(place);
+    }
+
+    pub(super) fn note_cut_off(&mut self, place: usize, now: Instant) {
+        self.cut_off.set(place);
+        self.cut_off_until = now + BROKEN_LINK_AWAITED_FOR;
+    }
+
+    fn forget_cut_off(&mut self, now: Instant) {
+        if self.cut_off_until <= now {
+            self.cut_off = ReplicaSet::NONE;
+        }
     }
 
     pub(super) fn withhold(&mut self, place: usize) {
@@ -55,18 +69,21 @@ impl Resend {
 
 impl Put {
     /// Returns the time at which to send the write again, if the nodes that may be asked again could complete its
-    /// quorum. Fallbacks are preferred to overloaded nodes, and after some retries also to those in another epoch.
+    /// quorum. Fallbacks are preferred to nodes that are overloaded or cut off, and after some retries also to those in
+    /// another epoch.
     pub(super) fn begin_pause(&mut self, cx: &Context<'_>) -> Option<Instant> {
-        let Resend { other_epoch, overloaded, retries, .. } = self.resend;
+        self.resend.forget_cut_off(cx.now.instant);
+        let Resend { other_epoch, overloaded, cut_off, cut_off_until, retries, .. } = self.resend;
         let suffice = |asked_again: ReplicaSet| {
             let mut hoped = self.plan.quorum;
             hoped.ask_again(asked_again);
             hoped.can_still_be_reached()
         };
         let awaits_epoch = retries < EPOCH_RETRIES_MAX && suffice(other_epoch);
-        let is_last_hope = || suffice(other_epoch.or(overloaded)) && !self.plan.is_possible(cx);
+        let is_last_hope = || suffice(other_epoch.or(overloaded).or(cut_off)) && !self.plan.is_possible(cx);
         let pause = EPOCH_RETRY_AFTER * (1 << retries.min(EPOCH_RETRIES_MAX - 1));
         let at = cx.now.instant + if awaits_epoch { pause } else { pause.max(WINDOW_BUSY_PAUSE) };
+        let at = if cut_off.is_empty() { at } else { at.min(cut_off_until) };
         self.resend.is_pausing = matches!(self.stage, PutStage::Storing { .. })
             && (awaits_epoch || is_last_hope())
             && at < self.plan.deadline
@@ -82,6 +99,7 @@ impl Put {
         }
         resend.retries = EPOCH_RETRIES_MAX.min(resend.retries + 1);
         let places = core::mem::take(&mut resend.other_epoch).or(core::mem::take(&mut resend.overloaded));
+        let places = places.or(resend.cut_off.and(self.plan.quorum.failed()));
         self.send_again(places, ticket, cx);
         true
     }
