@@ -5,7 +5,6 @@
 //! once per [`CURSOR_INTERVAL`] if it has a repair cursor and its source may have written something.
 
 use core::num::NonZeroU16;
-use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BehindCause;
@@ -21,12 +20,14 @@ use crate::view::ClusterView;
 pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
+use places::VNodeEnds;
 use quiet::LogEnd;
 use unreachable::Checks;
 
 mod cursors;
 mod missed;
 mod pair;
+mod places;
 mod quiet;
 #[cfg(test)]
 mod tests;
@@ -88,6 +89,7 @@ enum Duty {
 pub(crate) struct RepairScheduler {
     /// The (replica group, source) pairs, sorted by group.
     pairs: Vec<Pair>,
+    vnode_ends: VNodeEnds,
     queue: BTreeSet<(Urgency, Instant, Duty)>,
     /// The nodes from which this replica has fetched hints in this epoch, by replica group. These nodes may still keep
     /// the hints for other replicas, so this replica asks them again if it loses data.
@@ -152,6 +154,7 @@ impl RepairScheduler {
                 }
             }
         }
+        self.vnode_ends = VNodeEnds::of(&self.pairs);
         self.tally = Tally { pairs: self.pairs.len(), behind: self.pairs.len(), ..Tally::default() };
         for place in 0..self.pairs.len() {
             let Pair { group, source, .. } = self.pairs[place];
@@ -196,9 +199,7 @@ impl RepairScheduler {
     /// is retrying after a failure.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
-        let first = self.pairs.partition_point(|pair| pair.group < group);
-        let mut others = self.pairs[first..].iter().take_while(|pair| pair.group == group);
-        others.any(|pair| pair.is_running && (pair.patience == 0 || pair.source == source))
+        self.pairs_of(group).any(|pair| pair.is_running && (pair.patience == 0 || pair.source == source))
     }
 
     fn take_due(&mut self, now: Instant) -> Option<(Urgency, Duty)> {
@@ -332,9 +333,7 @@ impl RepairScheduler {
     /// Returns the replicas from which `group` has been repaired. A repair counts only if its source had no unrepaired
     /// data loss. It must also be later than the last tombstone garbage collection and the last change of replicas.
     pub(super) fn heard_whole(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> {
-        let first = self.pairs.partition_point(|pair| pair.group < group);
-        let of_group = self.pairs[first..].iter().take_while(move |pair| pair.group == group);
-        of_group.filter(|pair| pair.is_heard_whole).map(|pair| pair.source)
+        self.pairs_of(group).filter(|pair| pair.is_heard_whole).map(|pair| pair.source)
     }
 
     /// The replica groups that this shard shares with other nodes.
@@ -521,17 +520,6 @@ impl RepairScheduler {
 
     pub(crate) fn tally(&self) -> Tally {
         self.tally
-    }
-
-    fn places_of(&self, vnode: VNode) -> Range<usize> {
-        let first = self.pairs.partition_point(|pair| pair.group.vnode < vnode);
-        first..self.pairs.partition_point(|pair| pair.group.vnode <= vnode)
-    }
-
-    fn place(&self, group: ReplicaGroup, source: NodeId) -> Option<usize> {
-        let first = self.pairs.partition_point(|pair| pair.group < group);
-        let of_group = self.pairs[first..].iter().take_while(|pair| pair.group == group);
-        of_group.zip(first..).find(|(pair, _)| pair.source == source).map(|(_, place)| place)
     }
 
     /// Applies `change` to the (replica group, source) pair at index `place`, and updates the counts of pairs in each
