@@ -236,6 +236,8 @@ impl FeedFollower {
         if before.epoch == 0 && self.stage == (FeedStage::Starting { lists: true }) {
             self.events.push_back(FeedFollowerEvent::Reset);
         }
+        // The only shards without a start time may have left. No reply would then come to end the start.
+        self.finish_start();
         Ok(())
     }
 

@@ -179,6 +179,15 @@ fn a_removed_member_holds_the_floor_and_a_new_one_begins_there_until_all_have_an
 }
 
 #[test]
+fn a_feed_starts_when_the_last_member_that_it_waits_for_leaves() {
+    let mut harness = Harness::new(FeedBeginning::Now, 1 << 30, &["a", "b", "c", "d"]);
+    NODES.into_iter().for_each(|node| harness.reply((node, false), FeedStatus::Complete, 100, None));
+    assert_eq!(harness.events(), [""; 0]);
+    harness.route(2, &NODES);
+    assert_eq!((harness.events(), harness.open.len()), (vec!["[100, 100]".to_owned()], NODES.len()));
+}
+
+#[test]
 fn after_an_expired_cursor_a_known_state_is_an_event_again() {
     let mut harness = Harness::started(FeedBeginning::Now);
     harness.reply(("a", false), FeedStatus::Complete, 110, Some(7));
