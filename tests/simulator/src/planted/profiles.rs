@@ -123,12 +123,7 @@ impl Bug {
                 profile.workload.value_bytes_max = 9000;
                 profile.workload.keys = 6;
             }
-            Bug::Protocol(
-                ProtocolBug::BallotTwice
-                | ProtocolBug::NotAskedFirst
-                | ProtocolBug::RetryIsNew
-                | ProtocolBug::ReadLeavesDoubt,
-            ) => {
+            Bug::Protocol(ProtocolBug::NotAskedFirst | ProtocolBug::RetryIsNew | ProtocolBug::ReadLeavesDoubt) => {
                 profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);
                 profile.ask_registers();
             }

@@ -52,6 +52,7 @@ impl Bug {
             Bug::Protocol(ProtocolBug::FilledBeforeStored) => story!("what_fills_a_lost_disk_counts_when_it_is_on_it"),
             Bug::Protocol(ProtocolBug::FallbackForgetsItsDots) => story!("who_stands_in_twice_hides_nothing"),
             Bug::Protocol(ProtocolBug::HlcBackwards) => story!("a_clock_set_back_does_not_lose_against_its_own_past"),
+            Bug::Protocol(ProtocolBug::BallotTwice) => story!("a_failed_attempt_uses_up_its_ballot"),
             Bug::Protocol(ProtocolBug::PromiseBeforeDurable) => story!("a_promise_outlives_a_power_cut"),
             Bug::Protocol(ProtocolBug::CopyBreaksPromise) => story!("a_promise_is_kept_to_those_who_bring_copies"),
             Bug::Protocol(ProtocolBug::RefusedCopyCounts) => story!("a_copy_that_a_promise_refuses_is_agreed_on_anew"),
