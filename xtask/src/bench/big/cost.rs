@@ -22,8 +22,8 @@ use crate::proc::output;
 /// Three clusters of three nodes.
 pub(super) const COPIES_ON_DISK: u64 = 9;
 const TURNS: usize = 3;
-/// The requests a second of three shards in the example of `docs/capacity.md`.
-const SHARD_RATE: u64 = 12_500;
+/// The requests a second at which the clusters are compared.
+const MIX_RATE: u64 = 12_500;
 
 const UNKNOWN: Cost =
     Cost { device_reads: f64::NAN, cpu_micros: f64::NAN, cross_rack_bytes: f64::NAN, get_p99_millis: f64::NAN };
@@ -72,8 +72,8 @@ fn measure_requests(setup: &Setup<'_>, clusters: [Option<&Loaded>; 3], report: &
     report.add_row(Row::new(format!("its P99 at {CALM_RATE} a second"), plain.get_p99_millis, "ms"));
     report.add_row(times("with compression, of that without", compressed.get_p99_millis, plain.get_p99_millis, 1.0));
 
-    let [other, plain, compressed] = in_turns(setup, clusters, 0.9, Some(SHARD_RATE))?;
-    let what = format!("90 % gets at {SHARD_RATE} requests a second: device reads of a get");
+    let [other, plain, compressed] = in_turns(setup, clusters, 0.9, Some(MIX_RATE))?;
+    let what = format!("90 % gets at {MIX_RATE} requests a second: device reads of a get");
     report.add_row(Row::new(what, plain.device_reads / 0.9, "").with_goal(Goal::AtMost(1.15)));
     report.add_row(Row::new("CPU of a request", plain.cpu_micros, "us"));
     report.add_row(Row::new("with compression", compressed.cpu_micros, "us"));
