@@ -157,7 +157,9 @@ impl Merge {
             let is_crowded = SIBLINGS_WARN < merged.siblings().count();
             cx.state.stats.siblings_warned += u64::from(is_crowded);
         }
-        if let MergeSource::Pull(PulledBy { is_covered: true, .. }) = self.merge_source {
+        // A copy that the disk has lost since is no fault of the cursor.
+        let is_lost = matches!(current.as_deref(), Some(LoadResult::Lost));
+        if matches!(self.merge_source, MergeSource::Pull(PulledBy { is_covered: true, .. })) && !is_lost {
             cx.state.stats.cursor_misses += 1;
         }
         let lsn = cx.append(self.group, &self.key, &merged);

@@ -137,6 +137,19 @@ fn a_comparison_counts_the_objects_that_a_cursor_has_missed_and_no_others() {
 }
 
 #[test]
+fn an_object_that_the_disk_reports_as_lost_is_no_miss_of_the_cursor() {
+    let mut world = compared_world(PeerVersion::HIGHEST);
+    world.nodes[1].store.pop_first();
+    let cursors = world.saved_cursors(1);
+    world.restart(1, cursors, |_| {});
+    world.nodes[1].absence = rondo_protocol::event::LoadResult::Lost;
+    world.repair();
+    compare_all(&mut world, 1);
+    assert_equal(&world);
+    assert_eq!(world.stats(1).cursor_misses, 0);
+}
+
+#[test]
 fn an_object_that_a_pull_refuses_for_its_time_and_takes_later_is_no_miss_of_the_cursor() {
     let mut world = compared_world(PeerVersion::HIGHEST);
     let ahead = (world.now.wall.millis() - START_MILLIS) as i64 + 490;

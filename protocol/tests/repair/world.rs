@@ -43,6 +43,8 @@ pub(crate) struct TestNode {
     id: NodeId,
     core: ShardCore,
     pub(crate) store: BTreeMap<(Token, Bytes), Kept>,
+    /// The result of a load that finds no object.
+    pub(crate) absence: LoadResult,
     /// The records of the objects that the core has appended.
     lsns: BTreeMap<Token, Lsn>,
     boot: Boot,
@@ -147,6 +149,7 @@ impl Shape {
                 id,
                 core,
                 store: BTreeMap::new(),
+                absence: LoadResult::Nothing,
                 lsns: BTreeMap::new(),
                 boot,
                 damaged: BTreeSet::new(),
@@ -382,7 +385,7 @@ impl TestNode {
         match effect {
             Effect::Load { ticket, key } => {
                 let object = self.holds(&key).cloned();
-                let found = object.map_or(LoadResult::Nothing, |object| LoadResult::Object { object, lsn: Lsn(0) });
+                let found = object.map_or(self.absence.clone(), |object| LoadResult::Object { object, lsn: Lsn(0) });
                 match &mut self.held_loads {
                     Some(held) => held.push(Event::Loaded { ticket, found }),
                     None => events.push_back(Event::Loaded { ticket, found }),
